@@ -3,8 +3,7 @@
 use serde_json::Value;
 
 use crate::support::{
-    Agent, Cluster, Inbox, Observed, Stage, YEARLY, assert_shows, put_many, temp_dir, text,
-    write_script,
+    Agent, Inbox, Observed, Stage, YEARLY, assert_shows, put_many, text, write_script,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,10 +15,8 @@ async fn a_hung_drill_makes_the_next_backup_overdue() {
     let script = "#!/bin/sh\nfor i in $(seq 600); do [ -e \"$0\" ] || exit 1; sleep 0.2; done\n";
     write_script(&server, script);
     let agent = agent.with("--drill-schedule", "@weekly").with("--server-binary", text(&server));
-    let running = Observed::start(
-        &inbox.attach(&agent),
-        &["--schedule", "@every 2s", "--overdue-after", "2s"],
-    );
+    let flags = ["--schedule", "@every 2s", "--overdue-after", "2s"];
+    let running = Observed::start(&inbox.attach(&agent), &flags);
     let status = running.until_problem("waiting for a drill").await;
     assert_eq!(status["healthy"], false);
     assert!(running.get("/health").await.contains(" 503 "));
@@ -36,10 +33,8 @@ async fn a_hung_drill_makes_the_next_backup_overdue() {
 async fn a_backup_without_quorum_is_a_failure() {
     let Stage { cluster, store, agent, .. } = &mut Stage::start("3.7.4", 2).await;
     let inbox = Inbox::start().await;
-    let running = Observed::start(
-        &inbox.attach(agent),
-        &["--schedule", "@every 2s", "--delta-every", "1s", "--overdue-after", "15s"],
-    );
+    let flags = ["--schedule", "@every 2s", "--delta-every", "1s", "--overdue-after", "15s"];
+    let running = Observed::start(&inbox.attach(agent), &flags);
     running.until_healthy("active").await;
     cluster.kill(1);
     let failing = running.until_problem("has no quorum").await;
@@ -59,17 +54,17 @@ async fn a_backup_without_quorum_is_a_failure() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_loss_is_reported_until_it_is_unpinned() {
-    let mut cluster = Cluster::start("3.7.4", 1).await;
-    put_many(&cluster.client().await, "k", 20, 10).await;
-    let (store, inbox) = (temp_dir(), Inbox::start().await);
-    let agent = Agent::with_directory(store.path()).at(&cluster);
+    let Stage { cluster, client, store, agent, store_dir, .. } =
+        &mut Stage::start("3.7.4", 1).await;
+    put_many(client, "k", 20, 10).await;
+    let inbox = Inbox::start().await;
     let running =
-        Observed::start(&inbox.attach(&agent), &[YEARLY[0], YEARLY[1], "--delta-every", "1s"]);
+        Observed::start(&inbox.attach(agent), &[YEARLY[0], YEARLY[1], "--delta-every", "1s"]);
     let good = running.until_healthy("active").await;
     running.until(|status| status["n_stored"] == 1).await;
-    let store_only = Agent::with_directory(store.path());
-    let last = put_many(&cluster.client().await, "late", 3, 10).await;
-    store_only.wait_recorded(last).await;
+
+    let last = put_many(client, "late", 3, 10).await;
+    store.wait_recorded(last).await;
     cluster.restart_empty(0).await;
     let timeline = inbox.wait_for("new_timeline").await["timeline"].clone();
     let loss = inbox.wait_for("key_loss").await;
@@ -97,18 +92,16 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     assert!(!alone.stdout.contains("late/"), "{}", alone.stdout);
     assert_eq!(alone.stderr, "");
 
-    let restarted = Observed::start(&agent, &YEARLY);
+    let restarted = Observed::start(agent, &YEARLY);
     let status = restarted.until(|status| status["key_loss"].is_string()).await;
     assert_eq!((&status["timeline"], &status["healthy"]), (&timeline, &false.into()));
     restarted
         .assert_metrics(&["key_loss 1", "timeline 2", "timeline_changed_timestamp_seconds 1"])
         .await;
     let cluster_id = timeline.as_str().and_then(|name| name.strip_suffix(".2")).expect("a name");
-    let old =
-        store_only.backup(&["check", "--cluster-id", &format!("{cluster_id}.1")]).await.fails(3);
+    let old = store.backup(&["check", "--cluster-id", &format!("{cluster_id}.1")]).await.fails(3);
     assert!(old.stderr.contains("the newest backup has 0"), "{}", old.stderr);
-    std::fs::remove_file(store.path().join(format!("{cluster_id}/{id}.key-loss.pin")))
-        .expect("a pin");
+    std::fs::remove_file(store_dir.join(format!("{cluster_id}/{id}.key-loss.pin"))).expect("a pin");
     restarted.until_healthy("active").await;
 }
 

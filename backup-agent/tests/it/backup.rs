@@ -26,12 +26,9 @@ async fn a_backup_is_taken_from_a_follower_and_confirmed() {
 
     let file = store_dir.join("plain.db");
     store.backup(&["fetch", "latest", text(&file)]).await.ok();
-    let status = std::process::Command::new(tool("3.7.4", "etcdutl"))
-        .args(["snapshot", "status", "--write-out=json"])
-        .arg(&file)
-        .output()
-        .expect("etcdutl runs");
-    let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("JSON");
+    let mut etcdutl = std::process::Command::new(tool("3.7.4", "etcdutl"));
+    etcdutl.args(["snapshot", "status", "--write-out=json"]).arg(&file);
+    let status = Agent::finish(etcdutl).await.json();
     assert_eq!(status["hash"], manifest["snapshot"]["status_hash"]);
     assert_eq!(status["revision"], manifest["snapshot"]["revision"]);
     assert_eq!(status["totalKey"], manifest["snapshot"]["total_keys"]);
@@ -46,11 +43,10 @@ async fn a_backup_is_taken_from_a_follower_and_confirmed() {
 /// HashKV is comparable even if another member has compacted further than the source.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_store_is_confirmed_too() {
-    let Stage { cluster, agent, .. } = &Stage::start("3.5.1", 3).await;
-    let client = cluster.client().await;
-    let revision = put_many(&client, "k", 12, 10).await;
-    put_many(&client, "k", 6, 10).await;
-    compact(&client, revision).await;
+    let Stage { client, agent, .. } = &Stage::start("3.5.1", 3).await;
+    let revision = put_many(client, "k", 12, 10).await;
+    put_many(client, "k", 6, 10).await;
+    compact(client, revision).await;
     let manifest = agent.back_up().await;
     assert_eq!(manifest["snapshot"]["compact_revision"], revision);
     assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
@@ -77,8 +73,7 @@ async fn a_large_backup_goes_to_s3_in_parts() {
     let by_file = Agent::default()
         .with("--store", &server.store("prod/etcd"))
         .with("--s3-endpoint", &server.url)
-        .with("--s3-access-key-id-file", text(&id_file))
-        .with("--s3-secret-access-key-file", text(&secret_file));
+        .with_key_files(id_file, secret_file);
     assert_eq!(by_file.n_backups().await, 1);
 }
 

@@ -52,12 +52,7 @@ async fn a_recovery_runs_to_its_end() {
     let mut stage = start().await;
     stage.cluster.kill(0);
     let hook = Hook::new(ETCD);
-    let agent = stage
-        .store
-        .with_survivor(&stage.cluster.members[0])
-        .recovering_into(stage.dir.path())
-        .with_server(ETCD)
-        .with_hook(&hook);
+    let agent = stage.recovery(&stage.store).with_server(ETCD).with_hook(&hook);
     std::fs::create_dir_all(&stage.store_dir).expect("a store");
     assert_eq!(run_unread(&agent, &["recover", "--yes"]).await, 0);
     assert_eq!(n_keys(&stage.cluster.client().await, "k/").await, N_KEYS);

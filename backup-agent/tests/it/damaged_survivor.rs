@@ -6,17 +6,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use prost::Message;
 use quorate_backup::snapshot::inspect;
-use quorate_client::proto::mvccpb;
 use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, RestoreOptions, TailPolicy};
-use quorate_etcd_files::rows::{RevisionKey, bucket};
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_storage::{Exported, StoppedError, StoppedMember};
 use serde_json::Value;
 
 use crate::support::{
-    Agent, Cluster, Keys, QUORATE, client, compact, delete, get_all, put_leased, temp_dir, text,
+    Agent, Cluster, Keys, QUORATE, client, compact, delete, get_all, put_leased, stored_keys,
+    temp_dir, text,
 };
 
 const PAGE: usize = 4096;
@@ -273,17 +271,8 @@ fn link_tree(from: &Path, to: &Path) -> Vec<PathBuf> {
 
 pub fn keys_in(path: &Path) -> Keys {
     let database = SnapshotFile::open(path).and_then(|file| file.database()).expect("a database");
-    let rows = database.bucket(bucket::KEY).expect("readable").expect("a bucket").rows();
-    let mut keys = Keys::new();
-    for (row, value) in rows.expect("rows").map(|row| row.expect("a row")) {
-        let pair = mvccpb::KeyValue::decode(value).expect("a pair");
-        if RevisionKey::decode(&row).expect("a revision").is_tombstone {
-            keys.remove(&pair.key[..]);
-        } else if !pair.key.is_empty() {
-            keys.insert(pair.key.to_vec(), (pair.value.to_vec(), pair.mod_revision));
-        }
-    }
-    keys
+    let keys = stored_keys(&database).into_iter().filter(|(key, _)| !key.is_empty());
+    keys.map(|(key, kv)| (key, (kv.value.to_vec(), kv.mod_revision))).collect()
 }
 
 /// Exports a member, which may be running, as `recover` does.

@@ -99,7 +99,7 @@ impl Access {
                 .with("--key", text(&self.pair.key));
         }
         if self.has_auth {
-            agent = agent.with("--user", "root").with("--password-file", text(&self.password_file));
+            agent = agent.with_login("root", &self.password_file);
         }
         agent
     }

@@ -64,11 +64,8 @@ async fn a_full_cluster_is_restored_with_the_quota_that_it_needs() {
         || pb::PutRequest { key: "k".into(), value: vec![0; 50_000].into(), ..Default::default() };
     while client.kv().put(large()).await.is_ok() {}
     agent.backup(&["now"]).await.ok();
-    let shown = store
-        .backup(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))])
-        .await
-        .ok()
-        .stdout;
+    let restore = store.with("--data-dir", text(&dir.path().join("new")));
+    let shown = restore.backup(&["restore", "latest"]).await.ok().stdout;
     assert!(shown.contains("--quota-backend-bytes=") && shown.contains("alarm disarm"), "{shown}");
     let drill = store.with_server("3.7.4");
     drill.backup(&["drill"]).await.ok();
@@ -129,7 +126,7 @@ async fn a_drill_without_the_password_passes_with_a_warning() {
     cluster.enable_auth("secret").await;
     let password = dir.path().join("password");
     std::fs::write(&password, "secret").expect("written");
-    let root = |agent: Agent| agent.with("--user", "root").with("--password-file", text(&password));
+    let root = |agent: Agent| agent.with_login("root", &password);
     root(agent.clone()).backup(&["now"]).await.ok();
     let drill = store.with_server("3.4.23");
     let partial = drill.backup(&["drill"]).await.ok();

@@ -1,6 +1,6 @@
 //! Reading the recorded changes: what it takes of the disk, and what a failed read reports.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use crate::support::{Agent, Running, S3Server, Stage, compact, get_all, put_many, temp_dir, text};
 
@@ -30,12 +30,10 @@ impl Stage {
     /// Runs the agent with a spool on a disk that has 16 MB free, apart from the reserve.
     async fn on_small_disk(&self, arguments: &[&str]) -> Output {
         let disk = temp_dir();
-        let agent = self.store.with("--spool-dir", text(disk.path())).command(arguments);
+        let agent = self.store.with("--spool-dir", text(disk.path()));
         let script = r#"mount -t tmpfs -o size=200000000 none "$0" && fallocate -l 120000000 "$0/member" && exec "$@""#;
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", script, text(disk.path())]);
-        command.arg(agent.get_program()).args(agent.get_args());
-        command.envs(agent.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let unshare = ["unshare", "--mount", "sh", "-c", script, text(disk.path())];
+        let command = agent.command_under(&unshare, arguments);
         tokio::process::Command::from(command).output().await.expect("the agent starts")
     }
 }

@@ -96,10 +96,8 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
         &format!("cp {} db; touch -d 2024-01-01T00:00:00Z db", text(&database)),
     );
     let bare = import(&store, &path("db")).await;
-    assert_eq!(
-        (&bare["taken_at"], &bare["total_keys"]),
-        (&json!("2024-01-01T00:00:00Z"), &json!(5))
-    );
+    assert_eq!(bare["taken_at"], "2024-01-01T00:00:00Z");
+    assert_eq!(bare["total_keys"], 5);
     let id = bare["id"].as_str().expect("an ID");
     let restored = store.report(&["restore", id, "--data-dir", text(&path("data"))]).await;
     for warnings in [&bare["warnings"], &restored["warnings"]] {

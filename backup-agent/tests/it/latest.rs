@@ -91,10 +91,8 @@ async fn latest_has_the_recorded_writes_and_ends_old_watches() {
     assert!(refusal.contains("are the same") && !refusal.contains("deletions"), "{refusal}");
 
     let first = stage.restore(&["latest"]).await.ok().json();
-    assert_eq!(
-        (&first["state_revision"], &first["warnings"]),
-        (&last.into(), &Value::Array(vec![]))
-    );
+    assert_eq!(first["state_revision"], last);
+    assert_eq!(first["warnings"], Value::Array(vec![]));
     let restored = Cluster::boot(ETCD, &stage.path("restored"), "default").await;
     let (keys, revision) = get_all(&restored.client().await).await;
     assert_eq!((keys.len(), revision), (50, last + 1_000_000_000));

@@ -50,7 +50,7 @@ async fn a_standby_of_another_cluster_with_the_same_id_raises_an_alarm() {
     }
     put_many(&clusters[1].client().await, "k", 20, 1).await;
     let start = |cluster: &Cluster| {
-        let agent = inbox.attach(&store).at(&cluster);
+        let agent = inbox.attach(&store).at(cluster);
         Observed::start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "4s"])
     };
     let active = start(&clusters[0]);

@@ -27,14 +27,10 @@ async fn a_new_key_starts_with_a_new_backup() {
     }
     let status = async |agent: &Agent| agent.report(&["status"]).await;
     let (all, new) = (status(store).await, status(&keys[1]).await);
-    assert_eq!(
-        (&all["restorable"]["from"], all["keys"].as_array().map(Vec::len)),
-        (&1.into(), Some(2))
-    );
-    assert_eq!(
-        (&new["restorable"]["from"], new["keys"].as_array().map(Vec::len)),
-        (&2.into(), Some(1))
-    );
+    assert_eq!(all["restorable"]["from"], 1);
+    assert_eq!(all["keys"].as_array().map(Vec::len), Some(2));
+    assert_eq!(new["restorable"]["from"], 2);
+    assert_eq!(new["keys"].as_array().map(Vec::len), Some(1));
     keys[0].backup(&["status"]).await.fails(7).prints("nothing recent");
     keys[0].backup(&["check"]).await.fails_with(7, "has no key");
     let restore = ["backup", "restore", "--time", "now", "--output", "json", "--data-dir"];

@@ -95,7 +95,7 @@ impl Stored {
     async fn take(cluster: &Cluster, compression: &str) -> Self {
         let directory = temp_dir();
         let agent =
-            Agent::with_directory(directory.path()).at(&cluster).with("--compression", compression);
+            Agent::with_directory(directory.path()).at(cluster).with("--compression", compression);
         let manifest = agent.back_up().await;
         Self { directory, manifest }
     }
@@ -208,11 +208,11 @@ async fn a_power_loss_leaves_a_whole_restore_or_none() {
     for revision in [last - 5, last] {
         let data_dir = work.path().join(revision.to_string());
         let restore = agent.with("--data-dir", text(&data_dir));
-        let restore = restore.command(&["backup", "restore", "--revision", &revision.to_string()]);
         let trace = work.path().join("trace");
-        let mut strace = Command::new("strace");
-        strace.args(["-fyo", text(&trace), "-e", "trace=/write|sync|rename|truncate|copy_file"]);
-        strace.arg(restore.get_program()).args(restore.get_args());
+        let strace =
+            ["strace", "-fyo", text(&trace), "-e", "trace=/write|sync|rename|truncate|copy_file"];
+        let mut strace = restore
+            .command_under(&strace, &["backup", "restore", "--revision", &revision.to_string()]);
         assert!(strace.status().expect("strace").success());
         let unsynced = unsynced_at_publication(&fs::read_to_string(trace).expect("a trace"));
         assert_eq!(unsynced, Some(BTreeSet::new()), "revision {revision}");

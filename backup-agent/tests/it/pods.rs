@@ -23,7 +23,7 @@ async fn boot(pod: &Pod) -> Cluster {
 }
 
 fn agent(pod: &Pod, cluster: &Cluster) -> Agent {
-    Agent::with_directory(&pod.path("store")).at(&cluster)
+    Agent::with_directory(&pod.path("store")).at(cluster)
 }
 
 async fn put(cluster: &Cluster, prefix: &str, n: usize) {

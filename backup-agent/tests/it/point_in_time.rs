@@ -8,16 +8,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use prost::Message;
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::KeyValue;
 use quorate_etcd_files::bbolt::Database;
-use quorate_etcd_files::rows::{RevisionKey, bucket};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::support::{QUORATE, Running, Stage, text};
+use crate::support::{QUORATE, Running, Stage, stored_keys, text};
 
 /// The number of restores by revision, and also the number of restores by time.
 const N_RESTORE_POINTS: usize = 50;
@@ -109,21 +107,10 @@ impl Model {
 
 /// The keys in a data directory, read from its rows.
 pub fn keys_in(data_dir: &Path) -> Keys {
-    let database = Database::open(&data_dir.join("member/snap/db")).expect("a database");
-    let rows = database.bucket(bucket::KEY).expect("readable").expect("keys").rows();
-    let mut keys = Keys::new();
-    for row in rows.expect("rows") {
-        let (key, value) = row.expect("a row");
-        let kv = KeyValue::decode(value).expect("a key and its value");
-        // A revision bump leaves a row without a key.
-        if kv.key.is_empty() {
-            continue;
-        }
-        match RevisionKey::decode(&key).expect("a revision").is_tombstone {
-            true => keys.remove(&kv.key[..]),
-            false => keys.insert(kv.key.to_vec(), kv),
-        };
-    }
+    let mut keys =
+        stored_keys(&Database::open(&data_dir.join("member/snap/db")).expect("a database"));
+    // A revision bump leaves a row without a key.
+    keys.remove(&b""[..]);
     keys
 }
 
@@ -160,7 +147,7 @@ async fn restores_to_any_point_in_time(version: &str) {
         std::fs::remove_dir_all(&data_dir).expect("removed");
         (report["revision"].as_i64().expect("a revision"), report["hash_kv"].clone(), keys)
     };
-    for _ in 0..N_REstorePOINTS {
+    for _ in 0..N_RESTORE_POINTS {
         let wanted = random.random_range(first..=last);
         let (revision, hash, keys) = restore("--revision", &wanted.to_string()).await;
         assert_eq!((revision, &keys), (wanted, &model.revisions[&wanted]));

@@ -41,7 +41,7 @@ async fn an_agent_follows_a_recovery(version: &str) {
     cluster.enable_auth(PASSWORD).await;
     let password = dir.path().join("password");
     std::fs::write(&password, PASSWORD).expect("written");
-    let agent = agent.with("--user", "root").with("--password-file", text(&password));
+    let agent = agent.with_login("root", &password);
     let recorder = Running::recorder(&agent, "200ms");
     store.wait_for_backups(1).await;
     let endpoints = cluster.endpoints();
@@ -58,8 +58,7 @@ async fn an_agent_follows_a_recovery(version: &str) {
         .recovering_into(dir.path())
         .with_server(version)
         .with_hook(&hook)
-        .with("--user", "root")
-        .with("--password-file", text(&password));
+        .with_login("root", &password);
     recover.run(&["recover", "--yes"]).await.ok();
     put("after").await;
     wait_for_second_cluster(store).await;

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    Agent, Cluster, QUORATE, Running, Stage, compact, put_leased, put_many, temp_dir, text,
-    write_age_key,
+    Cluster, QUORATE, Running, Stage, compact, put_leased, put_many, text, write_age_key,
 };
 
 /// Names of the objects that hold changes.
@@ -20,30 +19,26 @@ fn deltas(store: &Path) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn encrypted_deltas_are_merged_without_a_key() {
-    let cluster = Cluster::start(QUORATE, 1).await;
-    let member = cluster.client().await;
-    let dir = temp_dir();
+    let Stage { client, store, agent, store_dir, dir, .. } = &Stage::start(QUORATE, 1).await;
     let key = dir.path().join("key.txt");
     let recipient = write_age_key(&key);
-    let root = dir.path().join("store");
-    let store = Agent::with_directory(&root);
-    let take = store.at(&cluster).with("--encrypt-to", &recipient);
+    let take = agent.with("--encrypt-to", &recipient);
     let recorder = Running::recorder(&take, "100ms");
     store.wait_for_backups(1).await;
     let mut last = 0;
     let deadline = Instant::now() + Duration::from_secs(60);
-    while deltas(&root).len() < 70 {
-        assert!(Instant::now() < deadline, "{} objects", deltas(&root).len());
-        last = put_many(&member, "k", 3, 10).await;
+    while deltas(store_dir).len() < 70 {
+        assert!(Instant::now() < deadline, "{} objects", deltas(store_dir).len());
+        last = put_many(client, "k", 3, 10).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     store.wait_recorded(last).await;
     drop(recorder);
 
-    let n_before = deltas(&root).len();
+    let n_before = deltas(store_dir).len();
     let next = take.with("--schedule", "* * * * * *").with("--delta-every", "1h");
     next.backup(&["run", "--runs", "1"]).await.ok();
-    let after = deltas(&root);
+    let after = deltas(store_dir);
     assert!(after.len() < 5, "{n_before} objects became {after:?}");
     assert!(after.iter().any(|name| name.ends_with(".age.joined")), "{after:?}");
 
@@ -53,7 +48,7 @@ async fn encrypted_deltas_are_merged_without_a_key() {
         let restore = reader.with("--data-dir", text(&data_dir));
         let restore = restore.with("--revision", &revision.to_string());
         let restored = restore.report(&["restore", "--bump-revision=0"]).await;
-        let hash = member.maintenance().hash_kv(revision).await.expect("a hash").hash;
+        let hash = client.maintenance().hash_kv(revision).await.expect("a hash").hash;
         assert_eq!(restored["hash_kv"], hash, "revision {revision}");
     }
 }
@@ -64,8 +59,7 @@ async fn encrypted_deltas_are_merged_without_a_key() {
 async fn a_compacted_gap_needs_a_backup() {
     let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
     put_many(client, "k", 5, 10).await;
-    let take = agent;
-    let recorder = Running::recorder(&take, "200ms");
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(1).await;
     let before = put_many(client, "k", 5, 10).await;
     store.wait_recorded(before).await;
@@ -74,7 +68,7 @@ async fn a_compacted_gap_needs_a_backup() {
     let in_gap = put_many(client, "k", 5, 10).await;
     let revision = put_many(client, "k", 5, 10).await;
     compact(client, revision).await;
-    let recorder = Running::recorder(&take, "200ms");
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_recording().await;
     let last = put_many(client, "later", 5, 10).await;
     store.wait_recorded(last).await;
@@ -89,12 +83,8 @@ async fn a_compacted_gap_needs_a_backup() {
     let restored = restore(last).await.ok().json();
     let hash = client.maintenance().hash_kv(last).await.expect("a hash").hash;
     assert_eq!((restored["revision"].as_i64(), &restored["hash_kv"]), (Some(last), &hash.into()));
-    let refused = restore(in_gap).await.fails(4);
-    assert!(
-        refused.stderr.contains(&format!("can restore is from revision {revision} up to {last}")),
-        "{}",
-        refused.stderr
-    );
+    let available = format!("can restore is from revision {revision} up to {last}");
+    restore(in_gap).await.fails_with(4, &available);
 }
 
 /// A watch does not report user changes, so they trigger a full backup, and later restores include them.
@@ -130,32 +120,29 @@ async fn changed_users_are_backed_up() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn changes_during_a_store_outage_keep_their_times() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let member = cluster.client().await;
-    let dir = temp_dir();
-    let (root, away) = (dir.path().join("store"), dir.path().join("away"));
-    let store = Agent::with_directory(&root);
-    let recorder = Running::recorder(&store.at(&cluster), "200ms");
+    let Stage { client, store, agent, store_dir, dir, .. } = &Stage::start("3.7.4", 1).await;
+    let away = dir.path().join("away");
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(1).await;
-    store.wait_recorded(put_many(&member, "before", 3, 10).await).await;
+    store.wait_recorded(put_many(client, "before", 3, 10).await).await;
 
     // Replace the directory with a file, so that every write fails.
-    std::fs::rename(&root, &away).expect("moved");
-    std::fs::write(&root, "").expect("written");
+    std::fs::rename(store_dir, &away).expect("moved");
+    std::fs::write(store_dir, "").expect("written");
     let mut points = Vec::new();
     let checked: [usize; 3] = [1, 4, 7];
     for index in 0..8 {
         // Longer than the pause after which a change would count as late.
         tokio::time::sleep(Duration::from_secs(if index == 3 { 20 } else { 0 })).await;
-        let revision = put_many(&member, "meanwhile", 1, 10).await;
+        let revision = put_many(client, "meanwhile", 1, 10).await;
         // A change's time is when the agent receives it, which can take a while on a busy host.
         let pause = if checked.contains(&index) { 2000 } else { 300 };
         tokio::time::sleep(Duration::from_millis(pause)).await;
         points.push((jiff::Timestamp::now(), revision));
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
-    std::fs::remove_file(&root).expect("removed");
-    std::fs::rename(&away, &root).expect("moved back");
+    std::fs::remove_file(store_dir).expect("removed");
+    std::fs::rename(&away, store_dir).expect("moved back");
     let (_, last) = points[points.len() - 1];
     store.wait_recorded(last).await;
     drop(recorder);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -18,12 +18,8 @@ use crate::support::{
 const POLLING: Polling = Polling::secs(60).every_ms(50);
 
 fn start_with_umask_0(agent: &Agent, arguments: &[&str]) -> Running {
-    let inner = agent.command(arguments);
-    let mut command = Command::new("sh");
-    command.args(["-c", r#"umask 0; exec "$@""#, "sh"]);
-    command.arg(inner.get_program()).args(inner.get_args()).stdout(Stdio::null());
-    command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    Running::spawn(&mut command)
+    let shell = ["sh", "-c", r#"umask 0; exec "$@""#, "sh"];
+    Running::spawn(agent.command_under(&shell, arguments).stdout(Stdio::null()))
 }
 
 async fn run_with_umask_0(agent: &Agent, arguments: &[&str]) {

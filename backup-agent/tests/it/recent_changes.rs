@@ -1,8 +1,5 @@
 //! `restore-keys` without a source, on a terminal: it lists the recent changes, and finds the earlier state by itself.
 
-use std::process::Command;
-
-use quorate_advice::shell::join;
 use testbed::{Dialogue, MENU, converse};
 
 use crate::support::{
@@ -28,14 +25,8 @@ impl Stage {
     }
 
     fn choose(&self, agent: &Agent, answers: &[(&str, &str)]) -> Dialogue {
-        let command = agent.command(&["restore-keys", "/app/"]);
-        let words =
-            Vec::from_iter(std::iter::once(command.get_program()).chain(command.get_args()));
-        let line = format!("stty columns 160 rows 50; {}", join(&words));
-        let mut terminal = Command::new("script");
-        terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
-        terminal.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        terminal.env("TERM", "xterm").current_dir(self.dir.path());
+        let mut terminal = agent.terminal("columns 160 rows 50", &["restore-keys", "/app/"]);
+        terminal.current_dir(self.dir.path());
         let dialogue = converse(&mut terminal, 160, answers).expect("a dialogue");
         println!("{}", dialogue.screen);
         assert_eq!(dialogue.n_unused_answers, 0);

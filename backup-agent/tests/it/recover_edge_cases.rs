@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use testbed::wait::{Polling, until};
 
 use crate::support::{
-    Agent, Cluster, Hook, PASSWORD, QUORATE, assert_shows, client, get_all, put_many, root_client,
-    server_binary, temp_dir, text,
+    Agent, Hook, PASSWORD, QUORATE, Stage, assert_shows, client, get_all, put_many, root_client,
+    server_binary, text,
 };
 
 /// Quorate starts to commit a write to its database within a second. The rest allows for a busy disk.
@@ -16,10 +16,9 @@ const FLUSH_TIME: Duration = Duration::from_secs(3);
 /// Enough 1 MB values to fill more than one WAL segment.
 const N_LARGE: usize = 100;
 
-/// A recovery of the member `m1` into `work`.
-fn recovery(version: &str, cluster: &Cluster, work: &Path, hook: &Hook) -> Agent {
-    let agent = Agent::default().with_survivor(&cluster.members[0]);
-    agent.manual_recovery(work, hook).with_server(version)
+/// A recovery of the member `m1`.
+fn recovery(version: &str, stage: &Stage, hook: &Hook) -> Agent {
+    stage.recovery(&Agent::default()).with_server(version).with_hook(hook).with("--wait", "60")
 }
 
 /// A busy cluster has purged the start of its WAL, including the entries that added the members.
@@ -27,22 +26,22 @@ fn recovery(version: &str, cluster: &Cluster, work: &Path, hook: &Hook) -> Agent
 #[ignore = "long"]
 async fn recovers_from_a_purged_wal() {
     let purge = ["--snapshot-count=10", "--snapshot-catchup-entries=5", "--max-wals=1"];
-    let mut cluster = Cluster::start_with(QUORATE, 3, &purge).await;
-    let revision = put_many(&cluster.client().await, "k", N_LARGE, 1_000_000).await;
-    let wal = cluster.members[0].data_dir.join("member/wal");
+    let mut stage = Stage::start_with(QUORATE, 3, &purge).await;
+    let revision = put_many(&stage.client, "k", N_LARGE, 1_000_000).await;
+    let wal = stage.data_dir().join("member/wal");
     let first = wal.join("0000000000000000-0000000000000000.wal");
     until("the log to be purged", Polling::secs(60).every_ms(100), async || !first.exists()).await;
     // The survivor may lag. Once an entry commits without m2, the survivor's log has everything.
-    cluster.kill(1);
-    let survivor = client(&cluster.members[0].client_url).await;
+    stage.cluster.kill(1);
+    let survivor = client(&stage.cluster.members[0].client_url).await;
     let has_quorum = async || survivor.lease().grant(600, 0).await.is_ok();
     until("a quorum", Polling::secs(60).every_ms(100), has_quorum).await;
-    cluster.kill_all();
-    let work = temp_dir();
+    stage.cluster.kill_all();
+
     let hook = Hook::new(QUORATE);
-    let agent = recovery(QUORATE, &cluster, work.path(), &hook);
+    let agent = recovery(QUORATE, &stage, &hook);
     agent.run(&["recover", "--yes"]).await.ok();
-    let recovered = client(&cluster.members[0].client_url).await;
+    let recovered = client(&stage.cluster.members[0].client_url).await;
     // A response of this size takes a while.
     let (pairs, now) = get_all(&recovered.with_timeout(None)).await;
     assert_eq!((pairs.len(), now), (N_LARGE, revision + 1_000_000_000));
@@ -63,20 +62,20 @@ async fn recovers_etcd_with_password_auth() {
 }
 
 async fn recovers_with_password_auth(version: &str) {
-    let mut cluster = Cluster::start(version, 3).await;
-    put_many(&cluster.client().await, "k", 20, 10).await;
-    cluster.enable_auth(PASSWORD).await;
+    let mut stage = Stage::start(version, 3).await;
+    put_many(&stage.client, "k", 20, 10).await;
+    stage.cluster.enable_auth(PASSWORD).await;
     // Every acknowledged write is on two of the three members, but the first member may not be one of them. The read
     // waits until it has caught up, and the pause lets it log the writes.
-    get_all(&root_client(&cluster.members[0].client_url, PASSWORD).await).await;
+    get_all(&root_client(&stage.cluster.members[0].client_url, PASSWORD).await).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    cluster.kill_all();
-    let work = temp_dir();
+    stage.cluster.kill_all();
+
     let hook = Hook::new(version);
-    let password = work.path().join("password");
+    let password = stage.path("password");
     let login = |agent: Agent| agent.with_variable("ETCDCTL_USER", &format!("root:{PASSWORD}"));
-    let inheriting = login(recovery(version, &cluster, work.path(), &hook));
-    let agent = inheriting.with("--user", "root").with("--password-file", text(&password));
+    let inheriting = login(recovery(version, &stage, &hook));
+    let agent = inheriting.with_login("root", &password);
 
     // A wrong password is reported at once, without retries. The flags win over etcdctl's variables.
     std::fs::write(&password, "wrong\n").expect("written");
@@ -89,11 +88,11 @@ async fn recovers_with_password_auth(version: &str) {
     let report = agent.run(&["recover", "--yes", "-v"]).await.ok().stdout;
     assert!(!report.contains("pass --user"), "{report}");
     let drill = login(Agent::default()).with_server(version);
-    let snapshot = work.path().join("work/snapshot.db");
+    let snapshot = stage.path("work/snapshot.db");
     let drilled =
         drill.backup(&["drill", "--from-file", text(&snapshot), "--output", "json"]).await;
     assert!(drilled.ok().json()["hash_kv"].is_u64(), "only root may request a hash");
-    let recovered = root_client(&cluster.members[1].client_url, PASSWORD).await;
+    let recovered = root_client(&stage.cluster.members[1].client_url, PASSWORD).await;
     assert_eq!(get_all(&recovered).await.0.len(), 20);
     let members = recovered.cluster().member_list().await.expect("a list").members;
     assert_eq!(members.iter().filter(|member| !member.is_learner).count(), 3);
@@ -103,15 +102,15 @@ async fn recovers_with_password_auth(version: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_crash_at_startup_is_reported_immediately() {
-    let mut cluster = Cluster::start(QUORATE, 3).await;
-    put_many(&cluster.client().await, "k", 3, 10).await;
+    let mut stage = Stage::start(QUORATE, 3).await;
+    put_many(&stage.client, "k", 3, 10).await;
     // The members' client URLs are in the database shortly after they were published.
     tokio::time::sleep(FLUSH_TIME).await;
-    cluster.kill_all();
-    let work = temp_dir();
+    stage.cluster.kill_all();
+
     let hook = Hook::new(QUORATE);
     let works = std::fs::read_to_string(hook.script()).expect("the script");
-    let agent = recovery(QUORATE, &cluster, work.path(), &hook);
+    let agent = recovery(QUORATE, &stage, &hook);
     // Delay the crash. The agent can find the member's log path only while the process is alive, and on a busy host it
     // looks some time after the hook exits.
     let binary = server_binary(QUORATE).display().to_string();
@@ -137,33 +136,31 @@ async fn a_crash_at_startup_is_reported_immediately() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_truncated_log_is_reported() {
-    let mut cluster = Cluster::start(QUORATE, 1).await;
-    let member = cluster.client().await;
-    put_many(&member, "k", 50, 10).await;
+    let mut stage = Stage::start(QUORATE, 1).await;
+    put_many(&stage.client, "k", 50, 10).await;
     // Wait until the database has every write.
     tokio::time::sleep(FLUSH_TIME).await;
-    cluster.kill(0);
-    cut_log(&cluster.members[0].data_dir);
-    let work = temp_dir();
+    stage.cluster.kill(0);
+    cut_log(stage.data_dir());
+
     let hook = Hook::new(QUORATE);
-    let agent = recovery(QUORATE, &cluster, work.path(), &hook);
+    let agent = recovery(QUORATE, &stage, &hook);
     agent.run(&["recover", "--dry-run"]).await.ok().prints("this disk has lost");
     agent.run(&["recover", "--yes"]).await.ok();
-    assert_eq!(get_all(&cluster.client().await).await.0.len(), 50);
+    assert_eq!(get_all(&stage.cluster.client().await).await.0.len(), 50);
 }
 
 /// A quota that is too small is reported at once, before a client hits it. A given quota appears in the start commands and is passed to the
 /// hook.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_insufficient_quota_is_reported() {
-    let mut cluster = Cluster::start(QUORATE, 1).await;
-    put_many(&cluster.client().await, "k", 20, 1_000_000).await;
+    let mut stage = Stage::start(QUORATE, 1).await;
+    put_many(&stage.client, "k", 20, 1_000_000).await;
     tokio::time::sleep(FLUSH_TIME).await;
-    cluster.kill(0);
-    let work = temp_dir();
+    stage.cluster.kill(0);
+
     let hook = Hook::new(QUORATE);
-    let small =
-        recovery(QUORATE, &cluster, work.path(), &hook).with("--quota-backend-bytes", "8000000");
+    let small = recovery(QUORATE, &stage, &hook).with("--quota-backend-bytes", "8000000");
     small.run(&["recover", "--dry-run", "-v"]).await.ok().prints("--quota-backend-bytes 8000000");
     let output = small.run(&["recover", "--yes"]).await.fails(7);
     assert_shows(&output.stderr, &["m1 rejects writes", "larger --quota-backend-bytes"]);
@@ -174,9 +171,9 @@ async fn an_insufficient_quota_is_reported() {
 #[ignore = "long"]
 async fn a_large_database_gets_its_quota() {
     let quota = ["--quota-backend-bytes=8589934592"];
-    let mut cluster = Cluster::start_with(QUORATE, 1, &quota).await;
+    let mut stage = Stage::start_with(QUORATE, 1, &quota).await;
     let writers = (0..8).map(|writer| {
-        let url = cluster.members[0].client_url.clone();
+        let url = stage.cluster.members[0].client_url.clone();
         tokio::spawn(async move {
             put_many(&client(&url).await, &format!("k{writer}"), 270, 1_000_000).await
         })
@@ -185,15 +182,15 @@ async fn a_large_database_gets_its_quota() {
         writer.await.expect("written");
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
-    cluster.kill(0);
-    let work = temp_dir();
+    stage.cluster.kill(0);
+
     let hook = Hook::new(QUORATE);
-    let agent = recovery(QUORATE, &cluster, work.path(), &hook);
+    let agent = recovery(QUORATE, &stage, &hook);
     let plan = agent.run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
     assert!(plan.contains("--quota-backend-bytes 8589934592"), "{plan}");
     let report = agent.run(&["recover", "--yes", "-v"]).await.ok().stdout;
     println!("{report}");
-    put_many(&cluster.client().await, "after", 3, 1_000_000).await;
+    put_many(&stage.cluster.client().await, "after", 3, 1_000_000).await;
 }
 
 /// Zeroes the second half of the written WAL, like a disk that ignores fsync.

@@ -3,64 +3,61 @@
 use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
 
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, Hook, ProxyFault, Running, S3Server, Stage, get_all, put_many,
-    temp_dir, text,
+    Agent, FaultyS3Proxy, Hook, ProxyFault, Running, S3Server, Stage, get_all, put_many, temp_dir,
+    text,
 };
 
 const ETCD: &str = "3.5.1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_rejects_its_test_write_is_a_failure() {
-    let mut cluster = Cluster::start(ETCD, 1).await;
-    let writer = cluster.client().await;
-    put_many(&writer, "key", 20, 100_000).await;
-    let before = get_all(&writer).await;
+    let Stage { cluster, client, dir, .. } = &mut Stage::start(ETCD, 1).await;
+    put_many(client, "key", 20, 100_000).await;
+    let before = get_all(client).await;
     cluster.kill(0);
 
     // This release does not report its quota.
     let hook = Hook::with_flags(ETCD, &["--quota-backend-bytes=1000000".into()]);
-    let work = temp_dir();
+
     let agent =
-        Agent::default().manual_recovery(work.path(), &hook).with_survivor(&cluster.members[0]);
+        Agent::default().manual_recovery(dir.path(), &hook).with_survivor(&cluster.members[0]);
     agent.run(&["recover", "--yes"]).await.fails_with(8, "rejects writes: it has a NOSPACE alarm");
     assert_eq!(get_all(&cluster.client().await).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_fails_is_not_skipped_unasked() {
-    let mut cluster = Cluster::start(ETCD, 1).await;
-    let writer = cluster.client().await;
-    put_many(&writer, "key", 3, 10).await;
-    get_all(&writer).await;
+    let Stage { cluster, client, dir, .. } = &mut Stage::start(ETCD, 1).await;
+    put_many(client, "key", 3, 10).await;
+    get_all(client).await;
     cluster.kill(0);
     let s3 = S3Server::start().await;
-    let work = temp_dir();
+
     let store = Agent::with_s3(&s3, "prod").with_variable("AWS_SECRET_ACCESS_KEY", "mistyped");
     let agent =
-        store.manual_recovery(work.path(), &Hook::new(ETCD)).with_survivor(&cluster.members[0]);
+        store.manual_recovery(dir.path(), &Hook::new(ETCD)).with_survivor(&cluster.members[0]);
     agent.run(&["recover", "--yes"]).await.fails_with(7, "--no-store");
     agent.run(&["recover", "--dry-run", "--no-store"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_real_run_tests_whether_the_store_accepts_writes() {
-    let mut cluster = Cluster::start(ETCD, 1).await;
-    let writer = cluster.client().await;
-    put_many(&writer, "key", 3, 10).await;
-    get_all(&writer).await;
+    let Stage { cluster, client, dir, .. } = &mut Stage::start(ETCD, 1).await;
+    put_many(client, "key", 3, 10).await;
+    get_all(client).await;
     cluster.kill(0);
     let s3 = S3Server::start().await;
     let proxy = FaultyS3Proxy::start(&s3.url).await;
     proxy.set(ProxyFault::Refuse("PUT", 403, "AccessDenied"));
-    let work = temp_dir();
+
     let agent = Agent::with_s3_at(&proxy.url, "prod")
-        .manual_recovery(work.path(), &Hook::new(ETCD))
+        .manual_recovery(dir.path(), &Hook::new(ETCD))
         .with_survivor(&cluster.members[0]);
 
     agent.run(&["recover", "--yes", "--dry-run"]).await.ok();
     assert_eq!(proxy.n_refused(), 0);
     agent.run(&["recover", "--yes"]).await.fails_with(7, "cannot use the backup store");
-    assert!(!work.path().join("new").exists());
+    assert!(!dir.path().join("new").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,25 +91,20 @@ async fn a_key_loss_in_the_deltas_is_not_recovered_unasked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_real_recovery_marks_a_damaged_backup() {
-    let mut cluster = Cluster::start(ETCD, 1).await;
-    put_many(&cluster.client().await, "key", 3, 10).await;
-    let work = temp_dir();
-    let root = work.path().join("store");
-    let store = Agent::with_directory(&root);
-    let take = ["backup", "now", "--output", "json", "--endpoints", &cluster.endpoints()];
-    let backup = store.run(&take).await.ok().json();
+    let Stage { cluster, client, store, agent, store_dir, dir } = &mut Stage::start(ETCD, 1).await;
+    put_many(client, "key", 3, 10).await;
+    let backup = agent.back_up().await;
     cluster.kill(0);
-    let object = root.join(backup["snapshot"]["object"].as_str().expect("a name"));
+    let object = store_dir.join(backup["snapshot"]["object"].as_str().expect("a name"));
     let mut bytes = std::fs::read(&object).expect("read");
     bytes[100] ^= 1;
     std::fs::write(&object, bytes).expect("written");
-    let list = root.join(backup["cluster_id"].as_str().expect("an ID")).join("damaged.json");
+    let list = store_dir.join(backup["cluster_id"].as_str().expect("an ID")).join("damaged.json");
 
-    let agent =
-        store.manual_recovery(work.path(), &Hook::new(ETCD)).with("--from-backup", "latest");
+    let agent = store.manual_recovery(dir.path(), &Hook::new(ETCD)).with("--from-backup", "latest");
     agent.run(&["recover", "--yes", "--rehearsal"]).await.fails_with(3, "older backup");
     assert!(!list.exists());
-    std::fs::remove_dir_all(work.path().join("work")).ok();
+    std::fs::remove_dir_all(dir.path().join("work")).ok();
     agent.run(&["recover", "--yes"]).await.fails(3);
     assert!(list.exists());
 }

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use quorate_client::Client;
@@ -14,7 +14,7 @@ use testbed::wait::{Polling, until};
 use testbed::{Member, programs};
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, keys_in};
-use crate::support::{Agent, Cluster, Hook, Keys, get_all, put_many, temp_dir, text, tool};
+use crate::support::{Agent, Cluster, Hook, Keys, Stage, get_all, put_many, text, tool};
 
 const ETCD: &str = "3.7.4";
 
@@ -39,32 +39,29 @@ pub async fn compare_and_swap(client: &Client, key: &str, value: Option<&str>) {
 
 struct Botched {
     version: &'static str,
-    cluster: Cluster,
-    dir: tempfile::TempDir,
+    stage: Stage,
     at_snapshot: Keys,
     at_end: Keys,
 }
 
 impl Botched {
     async fn new(version: &'static str) -> Self {
-        let mut cluster = Cluster::start_with(version, 1, &["--snapshot-count=20"]).await;
-        let dir = temp_dir();
-        let writer = cluster.client().await;
+        let mut stage = Stage::start_with(version, 1, &["--snapshot-count=20"]).await;
+        let Stage { cluster, client: writer, store, agent, dir, .. } = &mut stage;
         for number in 0..10 {
-            compare_and_swap(&writer, &format!("kept{number}"), Some("v1")).await;
-            compare_and_swap(&writer, &format!("gone{number}"), Some("v1")).await;
-            compare_and_swap(&writer, &format!("gone{number}"), None).await;
+            compare_and_swap(writer, &format!("kept{number}"), Some("v1")).await;
+            compare_and_swap(writer, &format!("gone{number}"), Some("v1")).await;
+            compare_and_swap(writer, &format!("gone{number}"), None).await;
         }
-        let at_snapshot = get_all(&writer).await.0;
-        let store = Agent::with_directory(&dir.path().join("store"));
-        store.at(&cluster).backup(&["now"]).await.ok();
+        let at_snapshot = get_all(writer).await.0;
+        agent.backup(&["now"]).await.ok();
         let saved = dir.path().join("saved.db");
         store.backup(&["fetch", "latest", text(&saved)]).await.ok();
         for number in 0..10 {
-            compare_and_swap(&writer, &format!("new{number}"), Some("v1")).await;
-            compare_and_swap(&writer, &format!("new{number}"), Some("v2")).await;
+            compare_and_swap(writer, &format!("new{number}"), Some("v1")).await;
+            compare_and_swap(writer, &format!("new{number}"), Some("v2")).await;
         }
-        let at_end = get_all(&writer).await.0;
+        let at_end = get_all(writer).await.0;
         cluster.kill(0);
 
         let restorer = if version == ETCD { "etcdutl" } else { "etcdctl" };
@@ -73,22 +70,12 @@ impl Botched {
         testbed::output(restore.current_dir(dir.path())).expect("restored");
         let database = cluster.members[0].data_dir.join("member/snap/db");
         fs::copy(dir.path().join("restored/member/snap/db"), database).expect("copied");
-        Self { version, cluster, dir, at_snapshot, at_end }
+        Self { version, stage, at_snapshot, at_end }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn data_dir(&self) -> &Path {
-        &self.cluster.members[0].data_dir
-    }
-
-    fn recovery(&self, agent: Agent) -> Agent {
-        agent
-            .with("--from-data-dir", text(self.data_dir()))
-            .recovering_into(self.dir.path())
-            .with("--client-urls", &format!("m1={}", self.cluster.endpoints()))
+    fn recovery(&self, agent: &Agent) -> Agent {
+        let client_urls = format!("m1={}", self.stage.cluster.endpoints());
+        self.stage.recovery(agent).with("--client-urls", &client_urls)
     }
 
     /// Returns the plan, and the keys that the recovered cluster serves.
@@ -97,10 +84,10 @@ impl Botched {
         let done = agent.run(&["recover", "--yes", flag, "--start-hook", &hook.command()]).await;
         let plan = done.ok().stdout;
         assert!(!plan.contains("Data loss      none"), "{plan}");
-        let keys = get_all(&self.cluster.client().await).await.0;
+        let keys = get_all(&self.stage.cluster.client().await).await.0;
         hook.kill_all();
         for name in ["new", "work"] {
-            fs::remove_dir_all(self.path(name)).expect("removed");
+            fs::remove_dir_all(self.stage.path(name)).expect("removed");
         }
         (plan, keys)
     }
@@ -108,12 +95,12 @@ impl Botched {
 
 async fn each_state_is_offered(version: &'static str) {
     let member = Botched::new(version).await;
-    let alone = member.recovery(Agent::default());
-    let stored = member.recovery(Agent::with_directory(&member.path("store")));
+    let alone = member.recovery(&Agent::default());
+    let stored = member.recovery(&member.stage.store);
     for agent in [&alone, &stored] {
         let refused = agent.run(&["recover", "--yes"]).await.fails(7).stderr;
         assert!(refused.contains("--with-wal") && refused.contains("--without-wal"), "{refused}");
-        assert!(!member.path("new").exists());
+        assert!(!member.stage.path("new").exists());
         agent.run(&["recover", "--yes", "--dry-run"]).await.fails(7);
     }
     assert_eq!(member.recover(&alone, "--without-wal").await.1, member.at_snapshot);
@@ -154,14 +141,18 @@ fn assert_needs_salvage(data_dir: &Path, file: &Path, expected: &Keys) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_swapped_database_is_neither_exported_nor_migrated() {
     let member = Botched::new(ETCD).await;
-    let mut server = Member::new(programs::server(), member.dir.path(), "m1")
-        .with_data_dir(member.data_dir())
+    let mut server = Member::new(programs::server(), member.stage.dir.path(), "m1")
+        .with_data_dir(member.stage.data_dir())
         .process;
     server.start().expect("started");
     until("the server to refuse", Polling::secs(60), async || !server.is_running()).await;
     let log = server.log_text();
     assert!(log.contains("does not continue") && log.contains("quorate recover"), "{log}");
-    assert_needs_salvage(member.data_dir(), &member.path("export.db"), &member.at_snapshot);
+    assert_needs_salvage(
+        member.stage.data_dir(),
+        &member.stage.path("export.db"),
+        &member.at_snapshot,
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

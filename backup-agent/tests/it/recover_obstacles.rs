@@ -22,11 +22,8 @@ async fn a_nospace_alarm_is_shown_and_cleared() {
         cluster.kill(0);
 
         let (work, hook) = (temp_dir(), Hook::new(version));
-        let agent = Agent::default()
-            .recovering_into(work.path())
-            .with("--wait", "60")
-            .with_survivor(&cluster.members[0])
-            .with_hook(&hook);
+        let agent =
+            Agent::default().with_survivor(&cluster.members[0]).manual_recovery(work.path(), &hook);
         agent.run(&["recover", "--yes", "-v"]).await.ok().prints("alarm NOSPACE");
         put_many(&cluster.client().await, "after", 1, 10).await;
     }
@@ -55,11 +52,10 @@ async fn nothing_is_written_into_the_survivor() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_can_change_until_the_data_directory_is_written() {
     let Stage { cluster, store, agent, dir, .. } = &mut Stage::start("3.5.1", 1).await;
-    let take = agent;
     let mut ids = Vec::new();
     for prefix in ["a", "b", "c", "d"] {
         put_many(&cluster.client().await, prefix, 1, 10).await;
-        let taken = take.back_up().await;
+        let taken = agent.back_up().await;
         ids.push(taken["id"].as_str().expect("an ID").to_owned());
     }
     cluster.kill(0);

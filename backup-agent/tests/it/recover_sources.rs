@@ -10,6 +10,11 @@ use crate::support::{
     get_all, n_keys, put_many, temp_dir, text,
 };
 
+/// A recovery into `work`, without a source.
+fn recovery(store: &Agent, work: &Path, hook: &Hook) -> Agent {
+    store.manual_recovery(work, hook).with_server(QUORATE)
+}
+
 /// Two of five members survive. The stale one is listed first, but the other is chosen. On a terminal, the operator
 /// sees why and can override it. The report shows the possible data loss and the step durations.
 #[tokio::test(flavor = "multi_thread")]
@@ -32,11 +37,7 @@ async fn the_more_up_to_date_survivor_is_chosen() {
 
     let hook = Hook::new(QUORATE);
     let (behind, ahead) = (&cluster.members[behind], &cluster.members[ahead]);
-    let agent = store
-        .manual_recovery(dir.path(), &hook)
-        .with_server(QUORATE)
-        .with_survivor(behind)
-        .with_survivor(ahead);
+    let agent = recovery(store, dir.path(), &hook).with_survivor(behind).with_survivor(ahead);
 
     // On a terminal the operator chooses. This is only a dry run.
     let shown = agent.on_terminal(&["recover", "--dry-run"], &["2"]).await.ok().stdout;
@@ -86,9 +87,7 @@ async fn a_survivor_with_a_damaged_value_is_not_chosen() {
     damage_a_value(&cluster.members[0].data_dir);
 
     let hook = Hook::new(QUORATE);
-    let agent = store
-        .manual_recovery(dir.path(), &hook)
-        .with_server(QUORATE)
+    let agent = recovery(store, dir.path(), &hook)
         .with_survivor(&cluster.members[0])
         .with_survivor(&cluster.members[1]);
     let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
@@ -116,8 +115,7 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     let writer = cluster.client().await;
     put_many(&writer, "k", 5, 10).await;
     let old = dir.path().join("old");
-    let take = agent;
-    take.backup(&["now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     cluster.kill(0);
     copy(&cluster.members[0].data_dir, &old);
     // The copy's log gets more entries than the store has revisions, but they change nothing.
@@ -131,13 +129,13 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     cluster.restart(0).await;
     let writer = cluster.client().await;
     let revision = put_many(&writer, "k", 40, 10).await;
-    take.backup(&["now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     let listed = store.list().await;
     let first = listed["backups"][0]["id"].as_str().expect("an id").to_owned();
     cluster.kill(0);
 
     let hook = Hook::new(QUORATE);
-    let agent = store.manual_recovery(dir.path(), &hook).with_server(QUORATE);
+    let agent = recovery(store, dir.path(), &hook);
     let named = agent.with("--from-data-dir", text(&old));
     let plan = named.run(&["recover", "--dry-run", "--yes"]).await.ok().stdout;
     assert_shows(&plan, &[&format!("(revision {revision}; the"), "Recover from   backup"]);
@@ -160,8 +158,7 @@ async fn choosing_an_older_source_shows_the_data_loss() {
 async fn recovery_from_the_store_includes_deltas() {
     let Stage { cluster, client, store, agent, dir, .. } = &mut Stage::start(QUORATE, 1).await;
     put_many(client, "early", 5, 10).await;
-    let take = agent;
-    let recorder = Running::recorder(&take, "200ms");
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(1).await;
     let revision = put_many(client, "late", 10, 10).await;
     store.wait_recorded(revision).await;
@@ -169,10 +166,7 @@ async fn recovery_from_the_store_includes_deltas() {
     cluster.kill(0);
 
     let hook = Hook::new(QUORATE);
-    let agent = store
-        .manual_recovery(dir.path(), &hook)
-        .with_server(QUORATE)
-        .with("--from-backup", "latest");
+    let agent = recovery(store, dir.path(), &hook).with("--from-backup", "latest");
     let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
     assert!(report.contains("and its deltas"), "{report}");
     assert_shows(&report, &[&format!("from revision {} on: all writes after", revision + 1)]);
@@ -212,9 +206,7 @@ async fn recovers_from_a_learner() {
 
     let work = temp_dir();
     let hook = Hook::new(QUORATE);
-    let agent = Agent::default()
-        .manual_recovery(work.path(), &hook)
-        .with_server(QUORATE)
+    let agent = recovery(&Agent::default(), work.path(), &hook)
         .with("--from-data-dir", text(&learner.data_dir("learner")));
     agent.run(&["recover", "--yes"]).await.ok().prints("learner was a learner and is now a voter");
     let back = client(&url).await;
@@ -237,10 +229,7 @@ async fn a_survivor_of_an_unknown_history_is_not_assigned_a_timeline() {
     cluster.kill(0);
 
     let hook = Hook::new(QUORATE);
-    let agent = store
-        .manual_recovery(dir.path(), &hook)
-        .with_server(QUORATE)
-        .with_survivor(&cluster.members[0]);
+    let agent = recovery(store, dir.path(), &hook).with_survivor(&cluster.members[0]);
     let printed = agent.run(&["recover", "--yes"]).await.ok();
     let (plan, progress) = (&printed.stdout, &printed.stderr);
     assert!(plan.contains("contradicts all of") && !plan.contains("belongs to"), "{plan}");
@@ -265,10 +254,7 @@ async fn the_survivor_of_a_replaced_cluster_is_rejected() {
     let new = Cluster::boot(QUORATE, &restored, "default").await;
     store.at(&new).backup(&["now"]).await.ok();
 
-    let agent = store
-        .manual_recovery(work.path(), &Hook::new(QUORATE))
-        .with_server(QUORATE)
-        .with_survivor(&old.members[0]);
+    let agent = recovery(&store, work.path(), &Hook::new(QUORATE)).with_survivor(&old.members[0]);
     let assert_rejected = async || {
         agent.run(&["recover", "--dry-run"]).await.fails_with(7, "is out of date");
     };

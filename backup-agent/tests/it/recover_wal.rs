@@ -2,7 +2,6 @@
 //! provably continues it.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
@@ -10,51 +9,30 @@ use serde_json::{Value, json};
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, export, restore};
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, Hook, ProxyFault, QUORATE, S3Server, assert_shows, compact_all,
-    get_all, put_many, temp_dir, text, write_age_key,
+    Agent, FaultyS3Proxy, Hook, ProxyFault, QUORATE, S3Server, Stage, assert_shows, compact_all,
+    get_all, put_many, text, write_age_key,
 };
 
 const ETCD: &str = "3.7.4";
 
 /// A sole member. It was restored, so its WAL lacks its first keys, as that of any old member does.
-struct Member {
-    cluster: Cluster,
-    dir: tempfile::TempDir,
+async fn start(version: &str) -> Stage {
+    let mut stage = Stage::start(version, 1).await;
+    put_many(&stage.client, "first", 5, 10).await;
+    get_all(&stage.client).await;
+    stage.cluster.kill(0);
+    export(stage.data_dir(), None, &stage.path("first.db")).expect("an export");
+    stage.begin_history().await;
+    stage
 }
 
-impl Member {
-    async fn start(version: &str) -> Self {
-        let mut cluster = Cluster::start(version, 1).await;
-        let writer = cluster.client().await;
-        put_many(&writer, "first", 5, 10).await;
-        get_all(&writer).await;
-        cluster.kill(0);
-        let dir = temp_dir();
-        let first = dir.path().join("first.db");
-        export(&cluster.members[0].data_dir, None, &first).expect("an export");
-        let mut member = Self { cluster, dir };
-        member.begin_history().await;
-        member
-    }
-
+impl Stage {
     /// Every history has the same IDs, and begins with the same keys, index and term.
     async fn begin_history(&mut self) {
         fs::remove_dir_all(self.data_dir()).expect("wiped");
         restore(&self.path("first.db"), self.data_dir(), &self.cluster.members[0].peer_url);
         self.cluster.restart(0).await;
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn data_dir(&self) -> &Path {
-        &self.cluster.members[0].data_dir
-    }
-
-    async fn back_up(&self) {
-        let store = Agent::with_directory(&self.path("store"));
-        store.at(&self.cluster).backup(&["now"]).await.ok();
+        self.client = self.cluster.client().await;
     }
 
     fn lose_database(&mut self) {
@@ -76,20 +54,16 @@ impl Member {
         fs::write(&path, bytes).expect("written");
     }
 
-    fn recovery(&self) -> Agent {
-        self.recovery_with(Agent::with_directory(&self.path("store")))
-    }
-
-    fn recovery_with(&self, store: Agent) -> Agent {
-        store.with("--from-data-dir", text(self.data_dir())).recovering_into(self.dir.path())
-    }
-
-    async fn plan(&self) -> Value {
-        self.recovery().run(&["recover", "--dry-run", "--output", "json"]).await.ok().json()
+    async fn json_plan(&self) -> Value {
+        self.recovery(&self.store)
+            .run(&["recover", "--dry-run", "--output", "json"])
+            .await
+            .ok()
+            .json()
     }
 
     async fn assert_not_joined(&self, reason: &str) {
-        let plan = self.plan().await;
+        let plan = self.json_plan().await;
         assert!(plan["sources"]["sources"][0]["origin"]["backup"].is_object(), "{plan:#}");
         assert!(plan.to_string().contains(reason), "{reason}: {plan:#}");
     }
@@ -112,8 +86,8 @@ async fn create(client: &Client, keys: &[&str], lease: i64) {
 }
 
 async fn every_write_is_recovered(version: &str, is_compacted: bool) {
-    let mut member = Member::start(version).await;
-    let writer = member.cluster.client().await;
+    let mut stage = start(version).await;
+    let writer = stage.cluster.client().await;
     for (lease, key) in [(1, "revoked early"), (2, "revoked late")] {
         writer.lease().grant(600, lease).await.expect("a lease");
         create(&writer, &[key, key], lease).await;
@@ -123,15 +97,15 @@ async fn every_write_is_recovered(version: &str, is_compacted: bool) {
     if is_compacted {
         compact_all(&writer).await;
     }
-    member.back_up().await;
+    stage.agent.backup(&["now"]).await.ok();
     create(&writer, &["first/00001", "late"], 0).await;
     writer.lease().revoke(2).await.expect("revoked");
     compact_all(&writer).await;
     put_many(&writer, "early", 9, 20).await;
     let expected = get_all(&writer).await;
-    member.lose_database();
+    stage.lose_database();
 
-    let agent = member.recovery();
+    let agent = stage.recovery(&stage.store);
     let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
     assert_shows(&plan, &["Recover from   the backup of 2", "Data loss      none\n"]);
     let interrupted = ["recover", "--yes", "--start-hook", "false"];
@@ -142,7 +116,7 @@ async fn every_write_is_recovered(version: &str, is_compacted: bool) {
     let agent = agent.with_hook(&hook);
     let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
     assert_eq!(done["report"]["lost"], json!([]));
-    assert_eq!(get_all(&member.cluster.client().await).await, expected);
+    assert_eq!(get_all(&stage.cluster.client().await).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,17 +141,17 @@ async fn a_fully_compacted_backup_is_continued() {
 #[ignore = "long"]
 async fn another_history_with_the_same_ids_is_not_joined() {
     for version in [ETCD, QUORATE] {
-        let mut member = Member::start(version).await;
-        create(&member.cluster.client().await, &["a", "b", "c", "a"], 0).await;
-        member.back_up().await;
-        member.cluster.kill(0);
+        let mut stage = start(version).await;
+        create(&stage.client, &["a", "b", "c", "a"], 0).await;
+        stage.agent.backup(&["now"]).await.ok();
+        stage.cluster.kill(0);
         // They differ in the last write, in an earlier one, and in one that changed nothing there.
         for keys in [["a", "b", "x", "a"], ["a", "x", "c", "a"], ["a", "b", "c", "x"]] {
-            member.begin_history().await;
-            create(&member.cluster.client().await, &keys, 0).await;
-            put_many(&member.cluster.client().await, "late", 5, 10).await;
-            member.lose_database();
-            member.assert_not_joined("another history: the snapshot lacks").await;
+            stage.begin_history().await;
+            create(&stage.client, &keys, 0).await;
+            put_many(&stage.client, "late", 5, 10).await;
+            stage.lose_database();
+            stage.assert_not_joined("another history: the snapshot lacks").await;
         }
     }
 }
@@ -185,49 +159,54 @@ async fn another_history_with_the_same_ids_is_not_joined() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wal_with_a_gap_is_not_joined() {
     for version in [ETCD, QUORATE] {
-        let mut member = Member::start(version).await;
-        put_many(&member.cluster.client().await, "early", 5, 10).await;
-        member.back_up().await;
-        put_many(&member.cluster.client().await, "late", 30, 1000).await;
-        member.lose_database();
-        assert!(member.plan().await["sources"]["sources"][0]["base"].is_string());
-        let segment = member.data_dir().join("member/wal/0000000000000000-0000000000000000.wal");
+        let mut stage = start(version).await;
+        put_many(&stage.client, "early", 5, 10).await;
+        stage.agent.backup(&["now"]).await.ok();
+        put_many(&stage.client, "late", 30, 1000).await;
+        stage.lose_database();
+        assert!(stage.json_plan().await["sources"]["sources"][0]["base"].is_string());
+        let segment = stage.data_dir().join("member/wal/0000000000000000-0000000000000000.wal");
         let file = fs::File::options().write(true).open(segment).expect("a segment");
         std::os::unix::fs::FileExt::write_all_at(&file, &[0; 4096], 16384).expect("written");
-        member.assert_not_joined("there is a gap").await;
+        stage.assert_not_joined("there is a gap").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_database_is_not_filled_from_another_history() {
-    let mut member = Member::start(ETCD).await;
-    put_many(&member.cluster.client().await, "one", 5, 300).await;
-    member.back_up().await;
-    member.cluster.kill(0);
-    member.begin_history().await;
-    put_many(&member.cluster.client().await, "other", 40, 300).await;
-    member.cluster.client().await.maintenance().defragment().await.expect("defragmented");
-    member.lose_bucket_list();
-    member.assert_not_joined("another history").await;
-    member.recovery().run(&["recover", "--yes"]).await.fails(7);
+    let mut stage = start(ETCD).await;
+    put_many(&stage.client, "one", 5, 300).await;
+    stage.agent.backup(&["now"]).await.ok();
+    stage.cluster.kill(0);
+    stage.begin_history().await;
+    put_many(&stage.client, "other", 40, 300).await;
+    stage.client.maintenance().defragment().await.expect("defragmented");
+    stage.lose_bucket_list();
+    stage.assert_not_joined("another history").await;
+    stage.recovery(&stage.store).run(&["recover", "--yes"]).await.fails(7);
 }
 
 /// Without its list of buckets, a database has no compact revision either.
 #[tokio::test(flavor = "multi_thread")]
 async fn compacted_revisions_are_not_listed_as_lost() {
-    let mut member = Member::start(ETCD).await;
-    let writer = member.cluster.client().await;
+    let mut stage = start(ETCD).await;
+    let writer = stage.cluster.client().await;
     for round in 0..50 {
         put_many(&writer, &format!("kept{round}"), 1, 300).await;
         put_many(&writer, "overwritten", 1, 300).await;
     }
     compact_all(&writer).await;
     writer.maintenance().defragment().await.expect("defragmented");
-    member.back_up().await;
-    member.lose_bucket_list();
+    stage.agent.backup(&["now"]).await.ok();
+    stage.lose_bucket_list();
 
-    member.recovery().run(&["recover", "--dry-run"]).await.ok().prints("Data loss      none\n");
-    let alone = export(member.data_dir(), None, &member.path("alone.db")).expect("an export");
+    stage
+        .recovery(&stage.store)
+        .run(&["recover", "--dry-run"])
+        .await
+        .ok()
+        .prints("Data loss      none\n");
+    let alone = export(stage.data_dir(), None, &stage.path("alone.db")).expect("an export");
     let ranges = alone.findings.missing.iter().filter(|line| line.starts_with("revision"));
     assert_eq!(ranges.count(), 1, "{:#?}", alone.findings.missing);
 }
@@ -235,25 +214,25 @@ async fn compacted_revisions_are_not_listed_as_lost() {
 /// With a WAL, the backup is also the base of a replay. Without one, it only fills in the damaged rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_error_does_not_pass_for_rows_that_no_backup_has() {
-    let mut member = Member::start(ETCD).await;
+    let mut stage = start(ETCD).await;
     let s3 = S3Server::start().await;
     let proxy = FaultyS3Proxy::start(&s3.url).await;
     let store = Agent::with_s3_at(&proxy.url, "prod");
-    let writer = member.cluster.client().await;
+    let writer = stage.cluster.client().await;
     put_many(&writer, "stored", 40, 300).await;
-    store.at(&member.cluster).backup(&["now"]).await.ok();
+    store.at(&stage.cluster).backup(&["now"]).await.ok();
     put_many(&writer, "later", 1, 10).await;
     writer.maintenance().defragment().await.expect("defragmented");
-    member.lose_pages_with(b"first/");
+    stage.lose_pages_with(b"first/");
 
-    let recovery = member.recovery_with(store);
+    let recovery = stage.recovery(&store);
     let lacks_rows = async |arguments: &[&str]| {
         let plan = recovery.run(arguments).await.ok().stdout;
         plan.contains("keys changed there")
     };
     for has_wal in [true, false] {
         if !has_wal {
-            fs::remove_dir_all(member.data_dir().join("member/wal")).expect("removed");
+            fs::remove_dir_all(stage.data_dir().join("member/wal")).expect("removed");
         }
         proxy.set(ProxyFault::None);
         assert!(!lacks_rows(&["recover", "--dry-run"]).await);
@@ -262,33 +241,33 @@ async fn a_store_error_does_not_pass_for_rows_that_no_backup_has() {
         for flag in ["--dry-run", "--yes"] {
             recovery.run(&["recover", flag]).await.fails_with(7, "cannot use the backup store");
         }
-        assert!(!member.path("new").exists());
+        assert!(!stage.path("new").exists());
         assert!(lacks_rows(&["recover", "--dry-run", "--no-store"]).await);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_only_an_encrypted_backup_has_are_not_dropped_unasked() {
-    let mut member = Member::start(ETCD).await;
-    let key = member.path("key.txt");
+    let mut stage = start(ETCD).await;
+    let key = stage.path("key.txt");
     let recipient = write_age_key(&key);
-    let store = Agent::with_directory(&member.path("encrypted"));
-    let writer = member.cluster.client().await;
+    let store = Agent::with_directory(&stage.path("encrypted"));
+    let writer = stage.cluster.client().await;
     put_many(&writer, "stored", 40, 300).await;
     let take = store.with("--encrypt-to", &recipient);
-    take.at(&member.cluster).backup(&["now"]).await.ok();
+    take.at(&stage.cluster).backup(&["now"]).await.ok();
     put_many(&writer, "later", 1, 10).await;
     writer.maintenance().defragment().await.expect("defragmented");
-    member.lose_pages_with(b"first/");
+    stage.lose_pages_with(b"first/");
 
-    let recovery = member.recovery_with(store);
+    let recovery = stage.recovery(&store);
     for has_wal in [true, false] {
         if !has_wal {
-            fs::remove_dir_all(member.data_dir().join("member/wal")).expect("removed");
+            fs::remove_dir_all(stage.data_dir().join("member/wal")).expect("removed");
         }
         let refused = recovery.run(&["recover", "--yes"]).await.fails(7).stderr;
         assert!(refused.contains("--identity-file") && refused.contains("--no-store"), "{refused}");
-        assert!(!member.path("new").exists());
+        assert!(!stage.path("new").exists());
         let with_key = ["recover", "--yes", "--dry-run", "--identity-file", text(&key)];
         let plan = recovery.run(&with_key).await.ok().stdout;
         assert!(!plan.contains("keys changed there"), "{plan}");

@@ -139,7 +139,8 @@ async fn only_missing_keys_are_created_unless_more_is_asked_for() {
         0o600
     );
 
-    // The undo leaves a key alone that was written after the restore, even with the same put_leased(&value.client, &stage.client, "/a/lost", "one\ntwo").await;
+    // The undo leaves a key alone that was written after the restore, even with the same value.
+    put(&stage.client, "/a/lost", "one\ntwo").await;
     let line = format!("restore-keys --undo {undo} --yes --output json");
     let report = stage.run(&line).await.fails(10).json();
     assert_eq!(skipped(&report["plan"]), ["/a/lost:conflict"]);

@@ -23,11 +23,9 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
     std::fs::copy(pki.ca(), &ca).expect("copied");
     let agent = Agent::with_s3_at(&server.url, "b")
         .at(&cluster)
-        .with("--user", "root")
-        .with("--password-file", text(&password))
+        .with_login("root", &password)
         .with("--s3-cacert", text(&ca))
-        .with("--s3-access-key-id-file", text(&id))
-        .with("--s3-secret-access-key-file", text(&secret));
+        .with_key_files(id, &secret);
     let flags = [YEARLY[0], YEARLY[1], "--delta-every", "200ms", "--store-timeout", "10"];
     let running = Observed::start(&agent, &flags);
     running.until(|status| status["recorded_at"].is_string()).await;

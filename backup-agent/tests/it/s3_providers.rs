@@ -284,8 +284,7 @@ async fn a_profile_that_signs_in_is_rejected_with_a_remedy_that_works() {
     }
     with_profile(Agent::with_s3_at(url, "q")).backup(&["list"]).await.ok();
     let (id, key) = key_files(provider.directory.path());
-    let agent = agent.with("--s3-access-key-id-file", text(&id));
-    agent.with("--s3-secret-access-key-file", text(&key)).backup(&["list"]).await.ok();
+    agent.with_key_files(id, key).backup(&["list"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]

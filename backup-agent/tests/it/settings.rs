@@ -1,6 +1,6 @@
 //! The config file, and its precedence relative to variables and flags.
 
-use crate::support::{Agent, Cluster, RunOutput, assert_shows, temp_dir, text};
+use crate::support::{Agent, Cluster, assert_shows, temp_dir, text};
 
 /// Flags override variables, which override the file. An unknown key is rejected with a suggestion.
 #[tokio::test(flavor = "multi_thread")]
@@ -10,11 +10,11 @@ async fn flags_and_variables_override_the_config_file() {
     let store = |name: &str| format!("file://{}/{name}", dir.path().display());
     std::fs::write(&config, format!("\u{feff}store = \"{}\"\r\n", store("a"))).expect("written");
     let agent = Agent::default().with("--config", text(&config));
-    let stdout_of = |output: RunOutput| output.ok().stdout;
-    assert!(stdout_of(agent.backup(&["list"]).await).contains(&store("a")));
+
+    agent.backup(&["list"]).await.ok().prints(&store("a"));
     let agent = agent.with_variable("QUORATE_BACKUP_STORE", &store("b"));
-    assert!(stdout_of(agent.backup(&["list"]).await).contains(&store("b")));
-    assert!(stdout_of(agent.backup(&["list", "--store", &store("c")]).await).contains(&store("c")));
+    agent.backup(&["list"]).await.ok().prints(&store("b"));
+    agent.backup(&["list", "--store", &store("c")]).await.ok().prints(&store("c"));
 
     std::fs::write(&config, "keep-weakly = 5\n").expect("written");
     agent.backup(&["list"]).await.fails_with(2, "keep-weekly");
@@ -25,22 +25,14 @@ async fn flags_and_variables_override_the_config_file() {
 async fn print_config_output_is_a_valid_config_file() {
     let dir = temp_dir();
     let config = dir.path().join("backup.toml");
-    let printed = Agent::default()
-        .backup(&["run", "--print-config", "--keep-daily", "7", "--store", "file:///b"])
-        .await
-        .ok()
-        .stdout;
+    let arguments = ["run", "--print-config", "--keep-daily", "7", "--store", "file:///b"];
+    let printed = Agent::default().backup(&arguments).await.ok().stdout;
     assert_shows(&printed, &["\nkeep-daily = 7\n", "\n# keep-last = 0\n"]);
     let n_settings = printed.lines().filter(|line| line.contains(" = ")).count();
     assert!(n_settings > 30, "{n_settings}");
     std::fs::write(&config, &printed).expect("written");
-    let again = Agent::default()
-        .with("--config", text(&config))
-        .backup(&["run", "--print-config"])
-        .await
-        .ok()
-        .stdout;
-    assert!(again.contains("keep-daily = 7"), "{again}");
+    let again = Agent::default().with("--config", text(&config));
+    again.backup(&["run", "--print-config"]).await.ok().prints("keep-daily = 7");
 }
 
 /// An empty recipient list may come from a failed template.

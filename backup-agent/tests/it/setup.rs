@@ -209,11 +209,9 @@ async fn the_plan_and_the_result_fit_on_one_screen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_v2_api_is_not_mentioned_while_it_has_no_keys() {
-    for extra in [vec![], vec!["--enable-v2".to_owned()]] {
+    for extra in [&[][..], &["--enable-v2"]] {
         let root = temp_dir();
-        let program = reference(Version::V3_5_1, "etcd");
-        let plan = Plan { program: &program, members: 1, dir: root.path(), extra: &extra };
-        let cluster = Cluster::start(&plan).expect("etcd starts");
+        let cluster = Cluster::launch(&reference(Version::V3_5_1, "etcd"), root.path(), 1, extra);
         let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
         let agent = agent.with("--endpoints", &cluster.members[0].client_url);
         let shown = agent.backup(&["setup", "--dry-run", "--store", "/mnt/etcd"]).await.ok().stdout;
@@ -235,10 +233,8 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
         (done.json(), host.agent().backup(&["list", "--output", "json"]).await.ok());
     assert_eq!(report["backup_id"], listed.json()["backups"][0]["id"]);
     assert_eq!(report["changes"][0]["path"], text(&host.path(SETTINGS)));
-    assert_eq!(
-        (&report["changes"][0]["action"], &report["is_service_started"]),
-        (&"create".into(), &false.into())
-    );
+    assert_eq!(report["changes"][0]["action"], "create");
+    assert_eq!(report["is_service_started"], false);
     let before = host.read(SETTINGS) + "# A note\nQUORATE_BACKUP_DELTA_EVERY=5s\n";
     fs::write(host.path(SETTINGS), &before).expect("written");
 

@@ -36,8 +36,7 @@ fn with_keys(host: &Host, way: Way, keys: (&str, &str)) -> Agent {
         Way::Files => {
             let (id, secret) = (host.path("id"), host.path("secret"));
             fs::write(&id, keys.0).and_then(|()| fs::write(&secret, keys.1)).expect("written");
-            let agent = setup(host).with("--s3-access-key-id-file", text(&id));
-            agent.with("--s3-secret-access-key-file", text(&secret))
+            setup(host).with_key_files(id, secret)
         }
         Way::Variables => setup(host)
             .with_variable("AWS_ACCESS_KEY_ID", keys.0)

@@ -112,10 +112,8 @@ async fn locked_backups_are_found_under_delete_markers() {
     };
     assert_eq!(ids().await, [locked["id"].clone()]);
     let target = temp_dir();
-    store
-        .backup(&["restore", "latest", "--data-dir", text(&target.path().join("data"))])
-        .await
-        .ok();
+    let restore = store.with("--data-dir", text(&target.path().join("data")));
+    restore.backup(&["restore", "latest"]).await.ok();
     let new = store.at(&cluster).back_up().await;
     store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok().prints("0 backups deleted");
     assert_eq!(ids().await, [locked["id"].clone(), new["id"].clone()]);

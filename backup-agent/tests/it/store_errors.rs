@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::setup::SETTINGS;
 use crate::support::{
     ACCESS_KEY, Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, SECRET_KEY, StrictS3,
-    assert_shows, temp_dir, text,
+    assert_shows, response, temp_dir, text,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -79,17 +79,13 @@ impl Laptop {
         let agent = self.agent().with("--store", store);
         match source {
             Source::Flags => {
-                let agent =
-                    agent.with("--s3-endpoint", endpoint).with("--s3-access-key-id-file", &id_file);
-                (agent.with("--s3-secret-access-key-file", &secret_file), "/id")
+                (agent.with("--s3-endpoint", endpoint).with_key_files(id_file, secret_file), "/id")
             }
             Source::Url => {
                 let files =
                     format!("access-key-id-file={id_file}&secret-access-key-file={secret_file}");
-                (
-                    self.agent().with("--store", &format!("{store}?endpoint={endpoint}&{files}")),
-                    "/id",
-                )
+                let url = format!("{store}?endpoint={endpoint}&{files}");
+                (self.agent().with("--store", &url), "/id")
             }
             Source::Saved | Source::SavedWithStore => {
                 self.save(access);
@@ -134,11 +130,7 @@ async fn proxy_with(server: &StrictS3, fault: ProxyFault) -> String {
 }
 
 fn web_page(_: &str, _: u16) -> Option<String> {
-    let page = "<!doctype html><html><body>Log in</body></html>";
-    Some(format!(
-        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{page}",
-        page.len()
-    ))
+    Some(response(200, "<!doctype html><html><body>Log in</body></html>"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,10 +167,8 @@ async fn each_error_is_named_alike_from_each_source() {
             let run = agent.backup(&["status", "--store-timeout", timeout]).await;
             let shown = format!("{source:?}:\n{}{}", run.stdout, run.stderr);
             assert_eq!(run.code, code, "{shown}");
-            assert_shows(
-                &shown,
-                &Vec::from_iter(words.iter().map(|it| if *it == KEY { key } else { it })),
-            );
+            let words = Vec::from_iter(words.iter().map(|it| if *it == KEY { key } else { it }));
+            assert_shows(&shown, &words);
             assert_eq!(shown.contains("store is running"), timeout == "1", "{shown}");
             assert!(run.stderr.lines().count() <= 3 && !shown.contains(access.secret), "{shown}");
         };
@@ -292,11 +282,8 @@ async fn a_bucket_in_the_endpoint_is_moved_to_the_store() {
     let (server, right) = bucket_with_a_backup().await;
     let wrong = Agent::with_s3_at(&format!("{}/{BUCKET}", server.url), "").without_store();
     let wrong = wrong.with("--s3-endpoint", &format!("{}/{BUCKET}", server.url));
-    let shown = wrong.backup(&["list", "--store=s3://etcd/prod"]).await.fails(6).stderr;
-    assert_shows(
-        &shown,
-        &[&format!("pass --s3-endpoint {} --store {}\n", server.url, right.store)],
-    );
+    let advice = format!("pass --s3-endpoint {} --store {}\n", server.url, right.store);
+    wrong.backup(&["list", "--store=s3://etcd/prod"]).await.fails_with(6, &advice);
 }
 
 /// As Backblaze B2 was, with a default retention.

@@ -52,12 +52,8 @@ async fn an_export_keeps_v2_keys_for_the_restored_member_and_later_ones() {
         first.start();
         assert_eq!(list(&first.client_url).await, expected, "{version}");
         let second = member("m2");
-        client(&first.client_url)
-            .await
-            .cluster()
-            .member_add(vec![second.peer_url.clone()])
-            .await
-            .expect("added");
+        let cluster = client(&first.client_url).await.cluster();
+        cluster.member_add(vec![second.peer_url.clone()]).await.expect("added");
         let members = format!("m1={},m2={}", first.peer_url, second.peer_url);
         let mut second = second.joining(&members);
         second.start();

@@ -14,8 +14,7 @@ use testbed::wait::{Polling, until};
 use crate::point_in_time::keys_in;
 use crate::rollbacks::{restore_from_snapshot, restored};
 use crate::support::{
-    Agent, Hook, QUORATE, Running, Stage, assert_shows, client, compact, delete_prefix, get_all,
-    put, put_many,
+    Agent, Hook, QUORATE, Running, Stage, client, compact, delete_prefix, get_all, put, put_many,
 };
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -85,7 +84,7 @@ async fn printed_commands_restore_the_same_state_on_every_member() {
         assert_eq!(field(&other, "cluster"), field(&first, "cluster"));
         assert_eq!(field(&other, "revision"), (last + 1000).to_string());
         assert_eq!(field(&other, "keys"), "5");
-        assert!(&stage.path(name).join("member").is_dir());
+        assert!(stage.path(name).join("member").is_dir());
     }
 
     // With the same token but another state or bump, a member gets another cluster id and cannot join.
@@ -128,11 +127,8 @@ async fn a_rollback_starts_a_timeline(version: &str) {
     assert!(keys.len() == 4 && !keys.iter().any(|key| key.starts_with("new")), "{keys:?}");
     let listed = stage.store.list().await;
     let origin = &listed["timelines"][1]["origin"];
-    assert_eq!(
-        (&origin["parent"], &origin["fork_revision"]),
-        (&first.into(), &2.into()),
-        "{listed}"
-    );
+    assert_eq!(origin["parent"], first, "{listed}");
+    assert_eq!(origin["fork_revision"], 2, "{listed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -243,12 +239,9 @@ async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
     (0..2).for_each(|index| stage.cluster.kill(index));
 
     let old = format!("{}.1", good["cluster_id"].as_str().expect("an id"));
-    let asked = stage
-        .store
-        .backup(&["restore", "latest", "--data-dir", &stage.path_text("r")])
-        .await
-        .fails(7);
-    assert_shows(&asked.stderr, &[&format!("--cluster-id {old} for the data from before")]);
+    let asked =
+        stage.store.backup(&["restore", "latest", "--data-dir", &stage.path_text("r")]).await;
+    asked.fails_with(7, &format!("--cluster-id {old} for the data from before"));
     assert_eq!(restored(&stage.store, version, &["latest", "--cluster-id", &old]).await.len(), 20);
     stage.store.backup(&["check"]).await.fails(3);
 

@@ -87,17 +87,11 @@ async fn check_second_deletion(plane: &ControlPlane) {
     plane.kubectl("delete pvc/db secret/db --namespace=shop-1 --wait=false");
     plane.kubectl("create secret generic db --namespace=shop-1");
     plane.kubectl("delete statefulset/db widget/db --namespace=shop-1");
-    let failed = plane
-        .run(&format!("restore-keys --resume {} --yes --watch-seconds 1", plane.path("shop-1")))
-        .await
-        .fails(10);
+    let resume = format!("restore-keys --resume {} --yes --watch-seconds 1", plane.path("shop-1"));
+    let failed = plane.run(&resume).await.fails(10);
     let keys = ["example.com/widgets", "persistentvolumeclaims", "secrets", "statefulsets"]
         .map(|kind| format!("  /registry/{kind}/shop-1/db\n"));
-    assert!(
-        failed.stdout.contains(&format!("Deleted again after the restore:\n{}\n", keys.concat())),
-        "{}",
-        failed.stdout
-    );
+    failed.prints(&format!("Deleted again after the restore:\n{}\n", keys.concat()));
 
     let again = "restore-keys --namespace shop-1 --from-backup latest --dry-run";
     plane.run(again).await.fails_with(7, "must be restarted first");

@@ -72,21 +72,14 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     plane.kubectl("delete service thief --namespace=shop-2");
     let restored =
         Agent::shell(&format!("{restore} --yes --undo-file {}", plane.path("undo"))).await.ok();
-    assert!(
-        restored.stdout.contains("/registry/example.com/widgets/shop/blue")
-            && restored.stdout.contains("run:\n  kubectl delete namespace shop\n"),
-        "{}",
-        restored.stdout
-    );
+    restored.prints("/registry/example.com/widgets/shop/blue");
+    restored.prints("run:\n  kubectl delete namespace shop\n");
     plane.wait_for_garbage_collector();
     wait_for_pods(&plane);
     assert_eq!(objects(&plane), original, "even UIDs, owners and addresses are the same");
-    let undo = plane
-        .run(&format!("restore-keys --undo {} --dry-run", plane.path("undo")))
-        .await
-        .ok()
-        .stdout;
-    assert!(undo.contains("`kubectl delete namespace`):\n  /registry/namespaces/shop\n"), "{undo}");
+    let undo =
+        plane.run(&format!("restore-keys --undo {} --dry-run", plane.path("undo"))).await.ok();
+    undo.prints("`kubectl delete namespace`):\n  /registry/namespaces/shop\n");
     plane.store.wait_recorded(get_all(&plane.etcd.client().await).await.1).await;
     let history = plane.run("history --namespace shop --deletions").await.ok().stdout;
     assert!(

@@ -1,12 +1,9 @@
 //! A real single-member cluster that the model test writes to, saves and replaces.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-use prost::Message;
 use quorate_client::Client;
-use quorate_etcd_files::rows::{RevisionKey, bucket};
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request;
@@ -14,7 +11,7 @@ use quorate_proto::mvccpb::KeyValue;
 
 use super::oracle::State;
 use super::script::Txn;
-use crate::support::{Cluster, QUORATE, tool};
+use crate::support::{Cluster, QUORATE, stored_keys, tool};
 
 pub struct Server {
     pub cluster: Cluster,
@@ -107,16 +104,5 @@ fn entry(kv: &KeyValue) -> (Vec<u8>, (Vec<u8>, [i64; 3])) {
 /// The state that a server would load from a snapshot file of this revision.
 pub fn state_in(file: &Path, revision: i64) -> State {
     let database = SnapshotFile::open(file).and_then(|file| file.database()).expect("a snapshot");
-    let mut keys = BTreeMap::new();
-    for row in database.bucket(bucket::KEY).expect("readable").expect("keys").rows().expect("rows")
-    {
-        let (key, value) = row.expect("a row");
-        let (key, value) = (RevisionKey::decode(&key), KeyValue::decode(value));
-        let (row, (key, value)) = (key.expect("a revision"), entry(&value.expect("a value")));
-        match row.is_tombstone {
-            true => keys.remove(&key),
-            false => keys.insert(key, value),
-        };
-    }
-    State { revision, keys }
+    State { revision, keys: stored_keys(&database).values().map(entry).collect() }
 }

@@ -1,10 +1,11 @@
 //! The shipped files are valid, and find their metrics on a Quorate member, an etcd member, the agent and the host.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
-use testbed::{Client, Cluster, Pki, Plan, programs, prometheus, repository};
+use testbed::{Client, Cluster, Pki, Plan, Process, programs, prometheus, repository};
 
 use super::prometheus::{Prometheus, shipped, start_process};
 use crate::support::{QUORATE, free_ports, server_binary, temp_dir};
@@ -67,9 +68,7 @@ impl Fixture {
         let plan = Plan { program: &ours, members: 1, dir: &path.join("ours"), extra: &extra };
         fs::create_dir(plan.dir).expect("a directory");
         let ours = Cluster::start_tls(&plan, &pki).expect("a member of Quorate");
-        let plan = Plan { program: &theirs, members: 1, dir: &path.join("etcd"), extra: &[] };
-        fs::create_dir(plan.dir).expect("a directory");
-        let theirs = Cluster::start(&plan).expect("a member of etcd");
+        let theirs = Cluster::launch(&theirs, &path.join("etcd"), 1, &[]);
 
         let targets = [
             // Two clusters share one job. The label that follows in the config file applies to the second cluster.
@@ -80,32 +79,38 @@ impl Fixture {
             format!("[\"127.0.0.1:{agent}\"]"),
             format!("[\"127.0.0.1:{machine}\"]"),
         ];
-        let agent = [
-            "backup".to_owned(),
-            "run".to_owned(),
-            format!("--endpoints={}", ours.client_urls().join(",")),
-            format!("--store=file://{}", path.join("store").display()),
-            format!("--metrics-address=127.0.0.1:{agent}"),
+        let flags = [
             format!("--server-binary={}", server_binary(QUORATE).display()),
             "--drill-schedule=@weekly".to_owned(),
             "--defrag-schedule=@weekly".to_owned(),
             "--delta-every=1s".to_owned(),
         ];
-        let root = pki.client("root").expect("a certificate").client_flags(&pki);
         let machine = [
             format!("--web.listen-address=127.0.0.1:{machine}"),
             "--collector.disable-defaults".to_owned(),
             "--collector.filesystem".to_owned(),
         ];
-        let program = programs::quorate();
         let parts = vec![
-            start_process("agent", path, program, &[&agent[..], &root].concat()),
+            start_agent(path, &ours, &pki, agent, &flags),
             start_process("machine", path, &prometheus("prometheus-node-exporter"), &machine),
         ];
         let rules = fs::read_to_string(shipped("alerts.yaml")).expect("the rules");
         let prometheus = Prometheus::start(path, &configuration(&targets), &rules);
         Fixture { prometheus, _parts: (vec![ours, theirs], parts, dir) }
     }
+}
+
+/// Starts an agent that serves its metrics on `port`.
+fn start_agent(dir: &Path, cluster: &Cluster, pki: &Pki, port: u16, flags: &[String]) -> Process {
+    let own = [
+        "backup".to_owned(),
+        "run".to_owned(),
+        format!("--endpoints={}", cluster.client_urls().join(",")),
+        format!("--store=file://{}", dir.join("store").display()),
+        format!("--metrics-address=127.0.0.1:{port}"),
+    ];
+    let root = pki.client("root").expect("a certificate").client_flags(pki);
+    start_process("agent", dir, programs::quorate(), &[&own[..], flags, &root].concat())
 }
 
 /// The shipped configuration, with our targets.
@@ -229,16 +234,7 @@ fn a_ca_that_ends_is_reported_for_both_servers() {
     };
     let _ours = start(QUORATE, &[format!("--listen-metrics-urls=http://127.0.0.1:{member}")]);
     let theirs = start("3.7.4", &[]);
-    let mut flags = vec![
-        "backup".to_owned(),
-        "run".to_owned(),
-        format!("--endpoints={}", theirs.client_urls().join(",")),
-        format!("--store=file://{}", path.join("store").display()),
-        format!("--metrics-address=127.0.0.1:{agent}"),
-    ];
-    flags.extend(pki.client("root").expect("a certificate").client_flags(&pki));
-    let program = programs::quorate();
-    let _agent = start_process("agent", path, program, &flags);
+    let _agent = start_agent(path, &theirs, &pki, agent, &[]);
     let job = |name, port| {
         format!("{{job_name: {name}, static_configs: [{{targets: ['127.0.0.1:{port}']}}]}}")
     };

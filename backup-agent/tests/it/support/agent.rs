@@ -66,6 +66,17 @@ impl Agent {
         self.with("--endpoints", &cluster.endpoints())
     }
 
+    /// Logs in with the password in this file.
+    pub fn with_login(&self, user: &str, password_file: impl AsRef<Path>) -> Self {
+        self.with("--user", user).with("--password-file", text(password_file.as_ref()))
+    }
+
+    /// Takes the S3 keys from these files.
+    pub fn with_key_files(&self, id: impl AsRef<Path>, secret: impl AsRef<Path>) -> Self {
+        self.with("--s3-access-key-id-file", text(id.as_ref()))
+            .with("--s3-secret-access-key-file", text(secret.as_ref()))
+    }
+
     pub fn with_server(&self, version: &str) -> Self {
         self.with("--server-binary", text(&server_binary(version)))
     }
@@ -103,6 +114,15 @@ impl Agent {
         // The agent must not find the member or the backup service of the host that runs the tests.
         command.env("QUORATE_HOST_ROOT", "/nonexistent").env("PATH", programs::path());
         command.args(arguments).args(&self.arguments).envs(self.environment.clone());
+        command
+    }
+
+    /// The same, as the last arguments of `wrapper`, a program such as `unshare` with its own arguments.
+    pub fn command_under(&self, wrapper: &[&str], arguments: &[&str]) -> Command {
+        let inner = self.command(arguments);
+        let mut command = Command::new(wrapper[0]);
+        command.args(&wrapper[1..]).arg(inner.get_program()).args(inner.get_args());
+        command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
         command
     }
 
@@ -156,17 +176,20 @@ impl Agent {
 const COLUMNS: u32 = 200;
 
 impl Agent {
+    /// The command on a terminal of this size, which is given as to `stty`.
+    pub fn terminal(&self, size: &str, arguments: &[&str]) -> Command {
+        let inner = self.command(arguments);
+        let words = Vec::from_iter(std::iter::once(inner.get_program()).chain(inner.get_args()));
+        let line = format!("stty {size}; {}", quorate_advice::shell::join(&words));
+        let mut script = Command::new("script");
+        script.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("TERM", "xterm");
+        script.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        script
+    }
+
     /// Runs the binary on a terminal and types these lines. The terminal's output is in `stdout`.
     pub async fn on_terminal(&self, arguments: &[&str], typed: &[&str]) -> RunOutput {
-        let command = self.command(arguments);
-        let words = std::iter::once(command.get_program()).chain(command.get_args());
-        let quoted =
-            words.map(|word| format!("'{}'", word.to_str().expect("text").replace('\'', r"'\''")));
-        let line = format!("stty cols {COLUMNS}; {}", quoted.collect::<Vec<_>>().join(" "));
-        let mut script = Command::new("script");
-        script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
-        script.env("QUORATE_HOST_ROOT", "/nonexistent").env("PATH", programs::path());
-        script.envs(self.environment.clone()).env("TERM", "xterm");
+        let mut script = self.terminal(&format!("cols {COLUMNS}"), arguments);
         script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut running = script.spawn().expect("script runs");
         let typed = typed.iter().map(|line| format!("{line}\n")).collect::<String>();

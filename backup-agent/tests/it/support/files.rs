@@ -1,11 +1,16 @@
-//! Creates and damages the files that tests pass to the agent.
+//! Creates, reads and damages the files that tests pass to the agent.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
 use age::secrecy::ExposeSecret;
+use prost::Message;
+use quorate_client::proto::mvccpb::KeyValue;
+use quorate_etcd_files::bbolt::Database;
+use quorate_etcd_files::rows::{RevisionKey, bucket};
 use tempfile::TempDir;
 
 pub fn temp_dir() -> TempDir {
@@ -37,4 +42,20 @@ pub fn flip_a_bit(path: &Path) {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(path, bytes).expect("written");
+}
+
+/// The keys that a server would load from a database.
+pub fn stored_keys(database: &Database) -> BTreeMap<Vec<u8>, KeyValue> {
+    let rows = database.bucket(bucket::KEY).expect("readable").expect("a bucket").rows();
+    let mut keys = BTreeMap::new();
+    for row in rows.expect("rows") {
+        let (revision, value) = row.expect("a row");
+        let kv = KeyValue::decode(value).expect("a key and its value");
+        if RevisionKey::decode(&revision).expect("a revision").is_tombstone {
+            keys.remove(&kv.key[..]);
+        } else {
+            keys.insert(kv.key.to_vec(), kv);
+        }
+    }
+    keys
 }

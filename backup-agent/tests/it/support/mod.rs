@@ -19,7 +19,7 @@ pub use agent::{Agent, RunOutput, assert_shows};
 pub use chat::{Chat, ChatFault, ChatService};
 pub use etcd::{Cluster, QUORATE, free_ports, server_binary, tool};
 pub use fault_proxy::{FaultyS3Proxy, ProxyFault, response};
-pub use files::{flip_a_bit, temp_dir, unpack, write_age_key, write_script};
+pub use files::{flip_a_bit, stored_keys, temp_dir, unpack, write_age_key, write_script};
 pub use hook::Hook;
 pub use instance_role::start_instance_role;
 pub use keys::{

@@ -10,7 +10,7 @@ use super::Agent;
 /// Generous, because tests share the host.
 const POLLING: Polling = Polling::secs(60).every_ms(100);
 
-/// Killed on drop.
+/// A process that is killed on drop.
 pub struct Running(pub Child);
 
 impl Running {
@@ -24,7 +24,7 @@ impl Running {
     }
 
     pub fn spawn(command: &mut Command) -> Self {
-        Self(command.spawn().expect("the agent starts"))
+        Self(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
     }
 
     pub fn start(agent: &Agent, arguments: &[&str]) -> Self {

@@ -3,8 +3,7 @@
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 
 use http_body_util::BodyExt;
 use hyper::service::service_fn;
@@ -28,21 +27,19 @@ pub const NEXT_KEYS: (&str, &str) = ("AKIAQUORATENEXT", "the-next-secret-for-tes
 
 /// An injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
+
 pub enum Fault {
-    None = 0,
+    None,
     /// Every write after the first part is answered by 403, as when a credential expires.
-    WritesRefused = 1,
+    WritesRefused,
     /// Every third request is answered by 503 once, as an overloaded store does.
-    Flaky = 2,
+    Flaky,
     /// Every write is answered by 403.
-    AllWritesRefused = 3,
+    AllWritesRefused,
 }
 
-struct Faults {
-    mode: AtomicU8,
-    n_requests: AtomicU32,
-}
+/// The current fault, and how many requests it has counted.
+type Faults = Mutex<(Fault, u32)>;
 
 /// The server; stops with the test's runtime.
 pub struct S3Server {
@@ -88,7 +85,7 @@ impl S3Server {
         let service = builder.build();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
-        let faults = Arc::new(Faults { mode: AtomicU8::new(0), n_requests: AtomicU32::new(0) });
+        let faults = Arc::new(Mutex::new((Fault::None, 0)));
         tokio::spawn(serve(listener, service, Arc::clone(&faults)));
         Self { url, root, faults }
     }
@@ -100,8 +97,7 @@ impl S3Server {
 
     /// Injects this fault from now on.
     pub fn set_fault(&self, fault: Fault) {
-        self.faults.n_requests.store(0, Ordering::SeqCst);
-        self.faults.mode.store(fault as u8, Ordering::SeqCst);
+        *self.faults.lock().expect("the lock") = (fault, 0);
     }
 
     /// The file that holds an object.
@@ -136,18 +132,18 @@ async fn serve(listener: TcpListener, service: S3Service, faults: Arc<Faults>) {
 }
 
 fn fault(faults: &Faults, request: &hyper::Request<hyper::body::Incoming>) -> Option<StatusCode> {
-    let mode = faults.mode.load(Ordering::SeqCst);
+    let (fault, n_counted) = &mut *faults.lock().expect("the lock");
     let is_write = request.method() == hyper::Method::PUT;
-    if mode == Fault::WritesRefused as u8 && is_write {
-        let n_earlier = faults.n_requests.fetch_add(1, Ordering::SeqCst);
-        return (n_earlier >= 1).then_some(StatusCode::FORBIDDEN);
+    match fault {
+        Fault::WritesRefused if is_write => {
+            *n_counted += 1;
+            (*n_counted > 1).then_some(StatusCode::FORBIDDEN)
+        }
+        Fault::AllWritesRefused if is_write => Some(StatusCode::FORBIDDEN),
+        Fault::Flaky => {
+            *n_counted += 1;
+            (*n_counted % 3 == 2).then_some(StatusCode::SERVICE_UNAVAILABLE)
+        }
+        _ => None,
     }
-    if mode == Fault::AllWritesRefused as u8 && is_write {
-        return Some(StatusCode::FORBIDDEN);
-    }
-    if mode == Fault::Flaky as u8 {
-        let n_earlier = faults.n_requests.fetch_add(1, Ordering::SeqCst);
-        return (n_earlier % 3 == 1).then_some(StatusCode::SERVICE_UNAVAILABLE);
-    }
-    None
 }

@@ -1,6 +1,6 @@
 //! The usual start of a test: a cluster, and a store for its backups.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_client::Client;
 use tempfile::TempDir;
@@ -39,6 +39,16 @@ impl Stage {
     /// Uses this store in place of `store_dir`.
     pub fn with_store(self, store: Agent) -> Self {
         Self { agent: store.at(&self.cluster), store, ..self }
+    }
+
+    /// The first member's data directory.
+    pub fn data_dir(&self) -> &Path {
+        &self.cluster.members[0].data_dir
+    }
+
+    /// Adds the flags for a manual recovery from the first member into `dir`.
+    pub fn recovery(&self, agent: &Agent) -> Agent {
+        agent.with_survivor(&self.cluster.members[0]).recovering_into(self.dir.path())
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

@@ -1,15 +1,14 @@
 //! `versitygw` on loopback: a third-party S3 server that checks signatures, headers and checksums as AWS does.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use aws_sdk_s3::config::{BehaviorVersion, Credentials, Region};
 use tempfile::TempDir;
 use testbed::wait::until;
 
-use super::etcd::free_ports;
-use super::s3::{ACCESS_KEY, BUCKET, SECRET_KEY};
+use super::{ACCESS_KEY, BUCKET, Running, SECRET_KEY, free_ports, temp_dir};
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -18,7 +17,7 @@ pub struct StrictS3 {
     pub url: String,
     port: u16,
     command: Command,
-    process: Child,
+    process: Running,
     root: TempDir,
     _versions: TempDir,
 }
@@ -42,7 +41,7 @@ impl StrictS3 {
 
     /// A server whose bucket has Object Lock, with or without versioning.
     pub async fn start_with_lock(has_versions: bool) -> Self {
-        let root = tempfile::tempdir().expect("a temporary directory");
+        let root = temp_dir();
         let server = Self::serve(root, None, has_versions, REGION).await;
         let create = server.client().create_bucket().bucket(BUCKET);
         create.object_lock_enabled_for_bucket(true).send().await.expect("a bucket");
@@ -55,7 +54,7 @@ impl StrictS3 {
         has_versions: bool,
         region: &str,
     ) -> Self {
-        let versions = tempfile::tempdir().expect("a temporary directory");
+        let versions = temp_dir();
         let [port] = free_ports();
         let mut command = Command::new(testbed::versitygw());
         command.args(["--access", ACCESS_KEY, "--secret", SECRET_KEY, "--region", region]);
@@ -70,24 +69,18 @@ impl StrictS3 {
         command.arg(root.path());
         let log = std::fs::File::create(root.path().with_extension("log")).expect("a log file");
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a handle")).stderr(log);
-        let process = command.spawn().expect("versitygw starts");
+        let process = Running::spawn(&mut command);
         let scheme = if certificate.is_some() { "https" } else { "http" };
-        let server = Self {
-            url: format!("{scheme}://127.0.0.1:{port}"),
-            port,
-            command,
-            process,
-            root,
-            _versions: versions,
-        };
+        let url = format!("{scheme}://127.0.0.1:{port}");
+        let server = Self { url, port, command, process, root, _versions: versions };
         server.listening().await;
         server
     }
 
     /// Keeps the objects, and reads the certificate again.
     pub async fn restart(&mut self) {
-        self.process.kill().and_then(|()| self.process.wait()).expect("versitygw exits");
-        self.process = self.command.spawn().expect("versitygw starts");
+        self.process.0.kill().and_then(|()| self.process.0.wait()).expect("versitygw exits");
+        self.process = Running::spawn(&mut self.command);
         self.listening().await;
     }
 
@@ -97,7 +90,7 @@ impl StrictS3 {
     }
 
     pub fn pid(&self) -> u32 {
-        self.process.id()
+        self.process.0.id()
     }
 
     /// The directory that holds the bucket's objects.
@@ -119,14 +112,7 @@ impl StrictS3 {
 }
 
 fn root_with_bucket() -> TempDir {
-    let root = tempfile::tempdir().expect("a temporary directory");
+    let root = temp_dir();
     std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
     root
-}
-
-impl Drop for StrictS3 {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
