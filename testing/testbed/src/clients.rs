@@ -11,11 +11,14 @@ use super::reference::{Version, reference_home};
 use super::repository::repository;
 
 /// A test program, named for the library or tool that it uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Client {
     /// Go's clientv3 3.7.4.
+    #[strum(serialize = "go-3.7.4")]
     Go37,
     /// Go's clientv3 3.5.0.
+    #[strum(serialize = "go-3.5.0")]
     Go35,
     /// Python's etcd3.
     Python,
@@ -48,44 +51,10 @@ pub enum Client {
 }
 
 impl Client {
-    pub const ALL: [Self; 16] = [
-        Self::Go37,
-        Self::Go35,
-        Self::Python,
-        Self::PythonV2,
-        Self::Patroni,
-        Self::Rust,
-        Self::Java,
-        Self::Node,
-        Self::Kubernetes,
-        Self::KubernetesTypes,
-        Self::Kubeadm,
-        Self::Informer,
-        Self::H2spec,
-        Self::K3s,
-        Self::Grafana,
-        Self::Load,
-    ];
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Go37 => "go-3.7.4",
-            Self::Go35 => "go-3.5.0",
-            Self::Python => "python",
-            Self::PythonV2 => "python-v2",
-            Self::Patroni => "patroni",
-            Self::Rust => "rust",
-            Self::Java => "java",
-            Self::Node => "node",
-            Self::Kubernetes => "kubernetes",
-            Self::KubernetesTypes => "kubernetes-types",
-            Self::Kubeadm => "kubeadm",
-            Self::Informer => "informer",
-            Self::H2spec => "h2spec",
-            Self::K3s => "k3s",
-            Self::Grafana => "grafana",
-            Self::Load => "load",
-        }
+        self.into()
     }
 
     /// The etcd version to compare with: the newest that supports the client's API.
@@ -95,24 +64,12 @@ impl Client {
 
     /// The program's source directory.
     pub fn sources(self) -> PathBuf {
-        let dir = match self {
-            Self::Go37 | Self::Go35 => "go",
-            Self::Python => "python",
-            Self::PythonV2 => "python-v2",
-            Self::Patroni => "patroni",
-            Self::Rust => "rust",
-            Self::Java => "java",
-            Self::Node => "node",
-            Self::Kubernetes => "kubernetes",
-            Self::KubernetesTypes => return repository().join("crates/tools/kubernetes/gotypes"),
-            Self::Kubeadm => "kubeadm",
-            Self::Informer => "informer",
-            Self::H2spec => "h2spec",
-            Self::K3s => "k3s",
-            Self::Grafana => "grafana",
-            Self::Load => return repository().join("xtask/load"),
-        };
-        repository().join("server/tests/clients").join(dir)
+        match self {
+            Self::Go37 | Self::Go35 => repository().join("server/tests/clients/go"),
+            Self::KubernetesTypes => repository().join("crates/tools/kubernetes/gotypes"),
+            Self::Load => repository().join("xtask/load"),
+            _ => repository().join("server/tests/clients").join(self.name()),
+        }
     }
 
     /// Includes a hash of the sources, so that a stale build is never run.

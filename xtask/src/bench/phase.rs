@@ -1,12 +1,11 @@
 //! The phases of the benchmark, in the order in which they run.
 
-use std::fmt;
-
 use clap::ValueEnum;
 use serde::Serialize;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Phase {
     /// Create the objects in random order, at saturation
     Create,
@@ -90,11 +89,5 @@ impl Phase {
             | Self::RestoreDeltas
             | Self::RestoreDeltasSmallKeys => "restore",
         }
-    }
-}
-
-impl fmt::Display for Phase {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.pad(self.to_possible_value().ok_or(fmt::Error)?.get_name())
     }
 }

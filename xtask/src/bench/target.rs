@@ -1,22 +1,24 @@
 //! Quorate's performance targets.
 
-use std::fmt;
-
 use serde::Serialize;
 
 use super::metric::Metric;
 use super::phase::Phase;
 
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
     /// An upper limit on Quorate's value divided by etcd's.
+    #[strum(to_string = "ratio ≤ {0}")]
     RatioAtMost(f64),
     /// A lower limit on the same ratio.
+    #[strum(to_string = "ratio ≥ {0}")]
     RatioAtLeast(f64),
     /// An upper limit on Quorate's value.
+    #[strum(to_string = "Quorate ≤ {0}")]
     AtMost(f64),
     /// An upper limit on Quorate's value minus etcd's.
+    #[strum(to_string = "Quorate ≤ etcd + {0}")]
     ExcessAtMost(f64),
 }
 
@@ -66,17 +68,6 @@ impl Target {
             Self::RatioAtLeast(limit) => Some(ratio? >= limit),
             Self::AtMost(limit) => Some(quorate? <= limit),
             Self::ExcessAtMost(limit) => Some(quorate? <= etcd? + limit),
-        }
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::RatioAtMost(limit) => write!(formatter, "ratio ≤ {limit}"),
-            Self::RatioAtLeast(limit) => write!(formatter, "ratio ≥ {limit}"),
-            Self::AtMost(limit) => write!(formatter, "Quorate ≤ {limit}"),
-            Self::ExcessAtMost(limit) => write!(formatter, "Quorate ≤ etcd + {limit}"),
         }
     }
 }

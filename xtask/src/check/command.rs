@@ -73,28 +73,18 @@ pub fn all(skipped: &mut Vec<String>) -> Result<()> {
 
 fn clippy() -> Result<()> {
     // `--all-targets` omits the suites that `cargo test` does not run.
-    ["--all-targets", "--test=*"].into_iter().try_for_each(|targets| {
-        repo::run(repo::cargo().args([
-            "clippy",
-            "--workspace",
-            "--locked",
-            targets,
-            "--",
-            "-Dwarnings",
-        ]))
-    })
+    for targets in ["--all-targets", "--test=*"] {
+        let mut clippy = repo::cargo();
+        repo::run(clippy.args(["clippy", "--workspace", "--locked", targets, "--", "-Dwarnings"]))?;
+    }
+    Ok(())
 }
 
 /// The fuzzers are a separate workspace, so a new dependency of a fuzzed crate must also be added to their lock file.
 fn check_fuzz_lock_file() -> Result<()> {
     let mut metadata = repo::cargo();
-    metadata.args([
-        "metadata",
-        "--locked",
-        "--format-version=1",
-        "--manifest-path=testing/fuzz/Cargo.toml",
-    ]);
-    let outcome = repo::output(&mut metadata);
+    metadata.args(["metadata", "--locked", "--format-version=1"]);
+    let outcome = repo::output(metadata.arg("--manifest-path=testing/fuzz/Cargo.toml"));
     outcome.context("run `cargo metadata` in testing/fuzz and commit its Cargo.lock").map(drop)
 }
 

@@ -56,13 +56,7 @@ const PRODUCT: &[&str] = &[
     "proto/src/",
     "crates/shared/sled-sync/src/",
 ];
-const MAINS: &[&str] = &[
-    "server/src/main.rs",
-    "cli/src/main.rs",
-    "ctl/src/main.rs",
-    "tui/src/main.rs",
-    "backup-agent/src/main.rs",
-];
+const MAINS: &[&str] = &["server/src/main.rs", "cli/src/main.rs"];
 const RAFT_ONLY: &str =
     "openraft may be used only in crates/server/raft/src, so that it can be replaced";
 const CLOCK: &str = "the state machine must be deterministic. Let the proposer put the time or random value into the entry";
@@ -255,7 +249,7 @@ mod tests {
     #[test]
     fn anyhow_is_restricted_to_main_files() {
         assert_eq!(found("crates/client/src/lib.rs", "use anyhow::Result;"), 1);
-        assert_eq!(found("ctl/src/main.rs", "use anyhow::Result;"), 0);
+        assert_eq!(found("cli/src/main.rs", "use anyhow::Result;"), 0);
         assert_eq!(found("xtask/src/main.rs", "use anyhow::Result;"), 0);
     }
 }

@@ -16,7 +16,7 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    for client in Client::ALL {
+    for &client in Client::ALL {
         let start = Instant::now();
         ensure(client, options.force)?;
         let seconds = start.elapsed().as_secs_f64();

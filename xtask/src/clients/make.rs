@@ -65,7 +65,7 @@ pub fn build_into(client: Client, dir: &Path) -> Result<()> {
 
 fn go(client: Client, dir: &Path, flags: &[&str]) -> Result<()> {
     let work = tempfile::tempdir()?;
-    let mut build = reference::go_build(work.path())?;
+    let mut build = reference::go_command(work.path(), "build")?;
     build.current_dir(client.sources()).args(flags).arg("-o").arg(dir.join("client"));
     repo::run(build.arg("."))
 }
@@ -117,13 +117,7 @@ fn java(client: Client, dir: &Path) -> Result<()> {
     let mut maven = Command::new("mvn");
     maven.current_dir(dir).args(["--batch-mode", "--quiet", "dependency:copy-dependencies"]);
     repo::output(maven.arg("-DoutputDirectory=modules"))?;
-    let mut sources = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "java") {
-            sources.push(path);
-        }
-    }
+    let sources = reference::files_with_suffix(dir, ".java")?;
     let mut compiler = Command::new("javac");
     compiler.current_dir(dir).args(["-cp", "modules/*", "-d", "classes"]);
     repo::run(compiler.args(sources))

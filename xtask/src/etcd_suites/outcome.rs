@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum Outcome {
+    #[strum(to_string = "pass")]
     Passed,
+    #[strum(to_string = "skip")]
     Skipped,
+    #[strum(to_string = "FAIL")]
     Failed,
 }
 
@@ -21,16 +24,6 @@ impl Outcome {
         } else {
             Outcome::Failed
         }
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Outcome::Passed => "pass",
-            Outcome::Skipped => "skip",
-            Outcome::Failed => "FAIL",
-        })
     }
 }
 

@@ -17,7 +17,9 @@ use crate::test::network;
 /// etcd's slowest test takes a minute, and its checker gives up on a history after five. One that takes this long has hung.
 const TEST_TIME_MAX: &str = "400s";
 
-#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+/// Displayed as its directory in etcd's module.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Suite {
     Common,
     E2e,
@@ -25,17 +27,8 @@ pub enum Suite {
 }
 
 impl Suite {
-    /// Its directory in etcd's module.
-    fn name(self) -> &'static str {
-        match self {
-            Suite::Common => "common",
-            Suite::E2e => "e2e",
-            Suite::Robustness => "robustness",
-        }
-    }
-
     fn program(self) -> Result<PathBuf> {
-        let program = build::cached().join(format!("{}.test", self.name()));
+        let program = build::cached().join(format!("{self}.test"));
         program.canonicalize().with_context(|| program.display().to_string())
     }
 
@@ -86,7 +79,7 @@ impl Runner {
 
     /// Runs a test in a worker's directory, and returns its output. Each attempt has a separate log.
     pub fn run(&self, test: &Test, worker: usize, attempt: usize) -> Result<String> {
-        let (suite, program) = (test.suite.name(), test.suite.program()?);
+        let (suite, program) = (test.suite.to_string(), test.suite.program()?);
         let log = self.logs.join(format!("{suite}-{}-{attempt}.log", test.name.replace('/', "-")));
         let shown = || log.display().to_string();
         let file = fs::File::create(&log).with_context(shown)?;

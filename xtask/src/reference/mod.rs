@@ -10,7 +10,7 @@ mod obtain;
 pub use cache::{cached_dir, pip_install, replace, symlink};
 pub use command::{Options, ensure, run};
 pub use obtain::{
-    DEBIAN_RELEASE, DEBIAN_TOOLCHAIN, conda_create, go_build, go_install, go_toolchain, recipe,
-    toolchain, unpack_debian,
+    DEBIAN_RELEASE, DEBIAN_TOOLCHAIN, conda_create, files_with_suffix, go_command, go_toolchain,
+    recipe, toolchain, unpack_debian,
 };
 pub use testbed::{Version, reference_home as install_dir};

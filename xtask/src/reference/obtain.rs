@@ -63,7 +63,7 @@ pub fn toolchain(version: Version) -> &'static [&'static str] {
 /// Puts a version's binaries into an empty directory, and checks the version that the server reports.
 pub fn install_into(version: Version, dir: &Path) -> Result<()> {
     match version {
-        Version::V3_7_4 => build_3_7(dir)?,
+        Version::V3_7_4 => build("", &["./etcd", "./etcdctl", "./etcdutl"], dir)?,
         Version::V3_6_18 => build_tools("3.6", dir)?,
         Version::V3_5_37 => build_tools("3.5", dir)?,
         Version::V3_5_1 => unpack_3_5(dir)?,
@@ -81,34 +81,23 @@ pub fn install_into(version: Version, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn build_3_7(dir: &Path) -> Result<()> {
+/// Builds these packages of a Go module in `xtask/reference`.
+fn build(module: &str, packages: &[&str], dir: &Path) -> Result<()> {
     let work = tempfile::tempdir()?;
-    let mut build = go_build(work.path())?;
-    build.current_dir(repo::root().join("xtask/reference")).arg("-o").arg(dir);
-    repo::run(build.args(["./etcd", "./etcdctl", "./etcdutl"]))
+    let mut build = go_command(work.path(), "build")?;
+    build.current_dir(repo::root().join("xtask/reference").join(module)).arg("-o").arg(dir);
+    repo::run(build.args(packages))
 }
 
 /// Builds the binaries named by the `tool` directives of a Go module in `xtask/reference`.
 fn build_tools(module: &str, dir: &Path) -> Result<()> {
-    let work = tempfile::tempdir()?;
-    let mut build = go_build(work.path())?;
-    build.current_dir(repo::root().join("xtask/reference").join(module)).arg("-o").arg(dir);
-    repo::run(build.arg("tool"))?;
+    build(module, &["tool"], dir)?;
     // Go names a binary after its module.
     Ok(fs::rename(dir.join("server"), dir.join("etcd"))?)
 }
 
-/// A `go build` command without packages. If Go must be downloaded, it is unpacked into `work`.
-pub fn go_build(work: &Path) -> Result<Command> {
-    go_command(work, "build")
-}
-
-/// Like [`go_build`], for `go install`.
-pub fn go_install(work: &Path) -> Result<Command> {
-    go_command(work, "install")
-}
-
-fn go_command(work: &Path, verb: &str) -> Result<Command> {
+/// A `go build` or `go install` command without packages. If Go must be downloaded, it is unpacked into `work`.
+pub fn go_command(work: &Path, verb: &str) -> Result<Command> {
     let mut command = go_toolchain(work)?();
     command.args([verb, "-trimpath"]);
     Ok(command)
@@ -225,7 +214,7 @@ pub fn conda_create(prefix: &Path) -> Command {
     create
 }
 
-fn files_with_suffix(dir: &Path, suffix: &str) -> Result<Vec<PathBuf>> {
+pub fn files_with_suffix(dir: &Path, suffix: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();

@@ -1,6 +1,5 @@
 //! Writes tar archives and gzip files whose bytes depend only on their contents and the release's time.
 
-use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -98,8 +97,5 @@ pub fn sha256(path: &Path) -> Result<String> {
     while let n @ 1.. = file.read(&mut buffer)? {
         hash.update(&buffer[..n]);
     }
-    Ok(hash.finalize().iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    }))
+    Ok(hex::encode(hash.finalize()))
 }

@@ -31,7 +31,7 @@ pub fn run(options: &Options) -> Result<()> {
 
 fn install(dir: &Path) -> Result<()> {
     let work = tempfile::tempdir()?;
-    let mut install = reference::go_install(work.path())?;
+    let mut install = reference::go_command(work.path(), "install")?;
     install.env("GOBIN", dir);
     repo::run(install.arg(format!("github.com/versity/versitygw/cmd/versitygw@{VERSITYGW}")))
 }

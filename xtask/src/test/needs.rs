@@ -263,7 +263,7 @@ mod tests {
     /// A client that no row names would never be built.
     #[test]
     fn every_client_is_needed_by_a_test() {
-        for client in Client::ALL {
+        for &client in Client::ALL {
             let is_needed = NEEDS.iter().any(|(_, _, needs)| needs.contains(&Need::Client(client)));
             assert!(is_needed, "{client:?}");
         }
