@@ -5,7 +5,7 @@ use crate::failure::{Failure, Outcome, exit};
 use crate::go::io_text;
 use crate::print::{Output, Printer};
 use quorate_advice::text::printable;
-use quorate_cluster::findings::Thresholds;
+use quorate_cluster::findings::limits;
 use quorate_host::examination::is_in_memory;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -84,7 +84,7 @@ fn report(name: &str, mut latencies: Vec<Duration>, is_in_memory: bool) -> (bool
     let n_syncs = latencies.len();
     let [p50, p99, slowest] =
         [50, 99, 100].map(|percent| latencies[(n_syncs * percent).div_ceil(100) - 1]);
-    let limit = Thresholds::default().fsync_good;
+    let limit = limits::FSYNC_GOOD;
     let target = format!("etcd needs a p99 of at most {} ms.", limit.as_millis());
     // A sync on tmpfs is instant, because it does nothing.
     let is_pass = p99 <= limit && !is_in_memory;

@@ -7,6 +7,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
+use quorate_cluster::findings::limits;
 use quorate_observe::{Measure, MemberId, MemberSnapshot};
 
 use crate::app::World;
@@ -105,7 +106,6 @@ impl MeasureChart {
 
     /// The threshold to draw, and the notes for the top border, most important first.
     fn limit_and_notes(&self, world: &World) -> (Option<f64>, Vec<String>) {
-        let thresholds = &world.settings.thresholds;
         let percentile = |target: Duration| {
             let window = percentile_window(world.cluster.members.iter());
             let notes = window.into_iter().chain([format!("target {}", milliseconds(target))]);
@@ -113,8 +113,8 @@ impl MeasureChart {
         };
         let note = |text: &str| (None, vec![text.to_owned()]);
         match self.measure {
-            Measure::Fsync => percentile(thresholds.fsync_good),
-            Measure::Commit => percentile(thresholds.commit_good),
+            Measure::Fsync => percentile(limits::FSYNC_GOOD),
+            Measure::Commit => percentile(limits::COMMIT_GOOD),
             Measure::DbSize => database_notes(world),
             Measure::Read => note("linearizable, from here"),
             Measure::RoundTrip => note("from here"),

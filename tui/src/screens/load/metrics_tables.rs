@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_cluster::findings::Rule;
-use quorate_cluster::findings::Severity;
+use quorate_cluster::findings::{Rule, Severity, limits};
 use quorate_observe::{MemberLoad, MemberSnapshot, MethodLoad};
 
 use super::cells::{Format, Reading, row};
@@ -109,16 +108,15 @@ pub fn pending_events(scope: Scope<'_>) -> Reading {
 }
 
 pub fn pending_proposals(scope: Scope<'_>) -> Reading {
-    let limit = scope.world.settings.thresholds.load.pending_proposals;
+    let limit = limits::PENDING_PROPOSALS;
     Format::Count.of(scope.sum(|load| load.pending_proposals)).above(limit, Severity::Warning)
 }
 
-pub fn latency(seconds: Option<f64>, world: &World) -> Reading {
-    let warning = world.settings.thresholds.linearizable_read;
+pub fn latency(seconds: Option<f64>) -> Reading {
     Format::Seconds
         .of(seconds)
         .above(SLOW_REQUEST.as_secs_f64(), Severity::Info)
-        .above(warning.as_secs_f64(), Severity::Warning)
+        .above(limits::LINEARIZABLE_READ.as_secs_f64(), Severity::Warning)
 }
 
 pub fn methods(scope: Scope<'_>) -> Table {
@@ -163,8 +161,8 @@ fn method_row(name: &str, method: &MethodLoad, world: &World) -> Row {
     let readings = [
         Format::PerSecond.of(method.per_second),
         errors.rated(finding.map(|finding| finding.severity)),
-        latency(method.p50_seconds, world),
-        latency(method.p99_seconds, world),
+        latency(method.p50_seconds),
+        latency(method.p99_seconds),
     ];
     let code = method.errors_per_second.iter().max_by(|a, b| a.1.total_cmp(b.1));
     let code = code.map(|(code, _)| printable(code.as_bytes())).unwrap_or_default();

@@ -171,7 +171,7 @@ pub fn slowest(scope: Scope<'_>) -> Table {
             format!("{}s", slow.age_seconds),
         ];
         let key = printable(slow.key.as_bytes());
-        let row = row(key, &[latency(Some(slow.seconds), world), size], &texts, &world.look);
+        let row = row(key, &[latency(Some(slow.seconds)), size], &texts, &world.look);
         Row { id: format!("{} {} {}", member.id, slow.seconds, row.id), ..row }
     });
     let caption = "last 30 to 60 s; TOOK excludes sending the response".into();

@@ -1,6 +1,6 @@
 //! A member's database size against its quota, as a percentage and a bar: in use, allocated but free, unallocated.
 
-use quorate_cluster::findings::Severity;
+use quorate_cluster::findings::{Severity, limits};
 use quorate_observe::MemberSnapshot;
 
 use super::cells::{quota_share, value_text};
@@ -20,15 +20,14 @@ pub fn draw(member: &MemberSnapshot, x: usize, width: usize, world: &World, area
         let size = value_text(&member.db_size, look, |n| bytes(*n));
         return area.cell(x, width, Align::Left, &size, plain);
     };
-    let thresholds = &world.settings.thresholds;
     let rated = |severity| {
         let (sign, style) = look.severity_sign(severity);
         (sign, style, style)
     };
     let (sign, bar_style, text_style) = match share {
         _ if !is_fresh => (symbols.stale, plain, plain),
-        share if share >= thresholds.quota_critical => rated(Severity::Critical),
-        share if share >= thresholds.quota_warning => rated(Severity::Warning),
+        share if share >= limits::QUOTA_CRITICAL => rated(Severity::Critical),
+        share if share >= limits::QUOTA_WARNING => rated(Severity::Warning),
         _ => ("", theme.good, plain),
     };
     let bar_width = width.saturating_sub(TEXT_WIDTH);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{Certificate, CertificateRole as Role, Certificates, Dated, Gap, GapKind, saved};
-use crate::findings::{Thresholds, names};
+use crate::findings::{limits, names};
 use crate::plan::Target;
 use quorate_advice::text::printable;
 use quorate_observe::handshake::{Handshake, handshake, read_pem};
@@ -200,7 +200,7 @@ async fn cached_or_read(
         facts.source == url
             && facts.missing_name.is_none()
             && facts.not_before <= now
-            && facts.not_after > now + Thresholds::default().certificate_warning
+            && facts.not_after > now + limits::CERTIFICATE_WARNING
     };
     if matches!(member.leader.known(), Some(Some(_)))
         && let Some(last) = saved::load::<Vec<Parsed>>(&file).await

@@ -8,7 +8,7 @@ use quorate_advice::Step;
 use quorate_host::examination::tls;
 
 use super::coverage::{names, not_audited};
-use super::{Finding, Nature, Rule, Severity, Thresholds, Topic, Verdict};
+use super::{Finding, Nature, Rule, Severity, Thresholds, Topic, Verdict, limits};
 use crate::audit::{Certificate, CertificateRole as Role};
 use quorate_advice::text::ago;
 use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState};
@@ -22,16 +22,13 @@ enum Defect {
     Usage,
 }
 
-pub(super) fn certificates(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn certificates(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(audit) = &cluster.audit.certificates else {
         let seen: Vec<_> = cluster.members.iter().filter_map(seen_while_polling).collect();
-        return Verdict::PartlyChecked(
-            findings(cluster, &seen, thresholds),
-            vec![not_audited(cluster)],
-        );
+        return Verdict::PartlyChecked(findings(cluster, &seen), vec![not_audited(cluster)]);
     };
     let (found, gaps) = (&audit.result.found, &audit.result.gaps);
-    let findings = findings(cluster, found, thresholds);
+    let findings = findings(cluster, found);
     let Some(earliest) = found.iter().map(|certificate| certificate.not_after).min() else {
         return match gaps.is_empty() {
             true => Verdict::NotApplicable("the cluster does not use TLS".into()),
@@ -86,16 +83,12 @@ pub(super) fn has_lapsed_peer_certificate(
 }
 
 /// Certificates are usually issued and renewed together, so those with the same problem share a finding.
-fn findings(
-    cluster: &ClusterSnapshot,
-    all: &[Certificate],
-    thresholds: &Thresholds,
-) -> Vec<Finding> {
+fn findings(cluster: &ClusterSnapshot, all: &[Certificate]) -> Vec<Finding> {
     let mut groups: BTreeMap<(Defect, Role, Severity), Vec<&Certificate>> = BTreeMap::new();
     for certificate in
         all.iter().filter(|cert| cert.member.is_none_or(|id| cluster.member(id).is_some()))
     {
-        for (defect, severity) in defects(cluster, certificate, thresholds) {
+        for (defect, severity) in defects(cluster, certificate) {
             groups.entry((defect, certificate.role, severity)).or_default().push(certificate);
         }
     }
@@ -152,11 +145,7 @@ fn local_file(cluster: &ClusterSnapshot, owners: &[&MemberSnapshot], role: Role)
 }
 
 /// The defects of one certificate, each with its severity.
-fn defects(
-    cluster: &ClusterSnapshot,
-    certificate: &Certificate,
-    thresholds: &Thresholds,
-) -> Vec<(Defect, Severity)> {
+fn defects(cluster: &ClusterSnapshot, certificate: &Certificate) -> Vec<(Defect, Severity)> {
     let is_peer = certificate.role == Role::Peer;
     // With --peer-auto-tls the members do not verify each other, and a single member has no peers.
     let is_unused = is_peer && (certificate.is_auto_generated || cluster.members.len() == 1);
@@ -181,7 +170,7 @@ fn defects(
     };
     let lacks_name = certificate.missing_name.is_some() && !certificate.is_auto_generated;
     let all = [
-        (Defect::Expiry, expiry(certificate, cluster.at, thresholds)),
+        (Defect::Expiry, expiry(certificate, cluster.at)),
         (Defect::NotYetValid, (certificate.not_before > cluster.at).then_some(Severity::Critical)),
         (
             Defect::Name,
@@ -198,15 +187,15 @@ fn defects(
         .collect()
 }
 
-fn expiry(certificate: &Certificate, now: Timestamp, thresholds: &Thresholds) -> Option<Severity> {
+fn expiry(certificate: &Certificate, now: Timestamp) -> Option<Severity> {
     let left = time_left(certificate.not_after, now);
     let (warning, critical) = match certificate.role {
         // An operator's certificate may be short-lived by design, and the cluster does not depend on it.
         Role::Client => {
             let lifetime = time_left(certificate.not_after, certificate.not_before);
-            (thresholds.certificate_warning.min(lifetime / 10), Duration::ZERO)
+            (limits::CERTIFICATE_WARNING.min(lifetime / 10), Duration::ZERO)
         }
-        _ => (thresholds.certificate_warning, thresholds.certificate_critical),
+        _ => (limits::CERTIFICATE_WARNING, limits::CERTIFICATE_CRITICAL),
     };
     match left {
         left if left <= critical => Some(Severity::Critical),

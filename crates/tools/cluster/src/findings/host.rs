@@ -1,16 +1,16 @@
 //! Rules about a member's host: clock skew and open files.
 
-use super::{Finding, Rule, Severity, Thresholds, Verdict, all_unknown};
+use super::{Finding, Rule, Severity, Thresholds, Verdict, all_unknown, limits};
 use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot};
 
 /// The members' clocks agree with the local clock.
-pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn clock(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|m| &m.clock_ahead_seconds)) {
         return Verdict::NoInput(reason);
     }
     let clocks = snapshot.members.iter().filter_map(|m| Some((m, *m.clock_ahead_seconds.known()?)));
     let clocks: Vec<(&MemberSnapshot, i64)> = clocks.collect();
-    let is_off = |seconds: i64| seconds.unsigned_abs() > thresholds.clock_seconds;
+    let is_off = |seconds: i64| seconds.unsigned_abs() > limits::CLOCK_SECONDS;
     let finding = |whose: &str, ahead: i64, reference: &str, advice: &str| {
         let side = if ahead > 0 { "ahead of" } else { "behind" };
         let title = format!("clock of {whose} is {}s {side} {reference}", ahead.unsigned_abs());
@@ -35,13 +35,13 @@ pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
 }
 
 /// No member is running out of file descriptors.
-pub(super) fn files(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn files(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|m| &m.open_files)) {
         return Verdict::NoInput(reason);
     }
     let findings = snapshot.members.iter().filter_map(|member| {
         let (open, limit) = (*member.open_files.known()?, *member.files_limit.known()?);
-        if open as f64 / limit.max(1) as f64 <= thresholds.files_share {
+        if open as f64 / limit.max(1) as f64 <= limits::FILES_SHARE {
             return None;
         }
         let title = format!("{} is close to its open file limit", member.label());

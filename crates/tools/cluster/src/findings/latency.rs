@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::coverage::{failed_reads, names};
-use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
+use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, limits};
 use crate::audit::{Gap, GapKind};
 use crate::plan::Operation;
 use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot, MemberState, Totals, Value};
@@ -18,9 +18,9 @@ const INFO_WINDOW_MIN: Duration = Duration::from_secs(30);
 /// Whether a member looks slow, but has not been watched for long enough to warn.
 pub(super) fn is_latency_undecided(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
     cluster.members.iter().any(|member| {
-        let has_slow_disk = member.fsync_p99.known() > Some(&thresholds.fsync_warning)
-            || member.commit_p99.known() > Some(&thresholds.commit_warning);
-        let has_slow_reads = member.linearizable_read.known() > Some(&thresholds.linearizable_read);
+        let has_slow_disk = member.fsync_p99.known() > Some(&thresholds.fsync_warning())
+            || member.commit_p99.known() > Some(&limits::COMMIT_WARNING);
+        let has_slow_reads = member.linearizable_read.known() > Some(&limits::LINEARIZABLE_READ);
         (has_slow_disk && member.latency_window < WARNING_WINDOW_MIN)
             || (has_slow_reads && is_session_new(cluster))
     })
@@ -54,9 +54,10 @@ impl Limits {
 
 pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let limits = Limits {
-        good: thresholds.fsync_good,
-        warning: thresholds.fsync_warning,
-        critical: thresholds.fsync_critical,
+        good: limits::FSYNC_GOOD,
+        warning: thresholds.fsync_warning(),
+        // An fsync that outlasts the election timeout is critical.
+        critical: thresholds.election(),
     };
     let advice = format!(
         "Every write waits for this fsync. Give the member a dedicated SSD, and check for other processes writing to its \
@@ -74,10 +75,10 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     check_p99(snapshot, &rule, &limits, recent, |totals| &totals.fsync_p99)
 }
 
-pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn commit(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let limits = Limits {
-        good: thresholds.commit_good,
-        warning: thresholds.commit_warning,
+        good: limits::COMMIT_GOOD,
+        warning: limits::COMMIT_WARNING,
         critical: Duration::MAX,
     };
     let rule = LatencyRule {
@@ -220,12 +221,12 @@ fn ms(duration: Duration) -> String {
     format!("{:.0} ms", duration.as_secs_f64() * 1e3)
 }
 
-pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let reads = snapshot.members.iter().map(|member| &member.linearizable_read);
     if let Some(reason) = all_unknown(reads) {
         return Verdict::NoInput(reason);
     }
-    let limit = thresholds.linearizable_read;
+    let limit = limits::LINEARIZABLE_READ;
     let slow = snapshot.members.iter().filter_map(|member| {
         let took = *member.linearizable_read.known()?;
         // The cluster's own clients do not pay for the plugin's tunnel.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::recovery::peer_port;
-use super::{Finding, Rule, Severity, Thresholds, Verdict};
+use super::{Finding, Rule, Severity, Thresholds, Verdict, limits};
 use crate::audit::Gap;
 use quorate_advice::text::short_duration;
 use quorate_observe::{
@@ -115,12 +115,11 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
     }
     let seen = snapshot.leader_changes;
     let unexplained = u64::from(seen.count).saturating_sub(restarts_within(snapshot, seen.window));
-    let in_this_session = (unexplained >= u64::from(thresholds.leader_changes)).then(|| {
+    let in_this_session = (unexplained >= u64::from(limits::LEADER_CHANGES)).then(|| {
         let window = short_duration(seen.window);
         (Severity::Warning, format!("{} changes in the last {window}", seen.count))
     });
-    let since_start =
-        snapshot.members.iter().filter_map(|member| by_counter(snapshot, member, thresholds));
+    let since_start = snapshot.members.iter().filter_map(|member| by_counter(snapshot, member));
     let Some((severity, evidence)) =
         in_this_session.into_iter().chain(since_start).min_by_key(|(severity, _)| *severity)
     else {
@@ -169,15 +168,11 @@ fn restarts_within(snapshot: &ClusterSnapshot, span: Duration) -> u64 {
 }
 
 /// Judges the changes that a member has counted since it started, which covers the time before this session.
-fn by_counter(
-    snapshot: &ClusterSnapshot,
-    member: &MemberSnapshot,
-    thresholds: &Thresholds,
-) -> Option<(Severity, String)> {
+fn by_counter(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> Option<(Severity, String)> {
     // The first leader that a member sees is counted as a change.
     let count = member.leader_changes_seen.known()?.saturating_sub(1);
     let uptime = member.uptime(snapshot.at)?;
-    let limit = u64::from(thresholds.leader_changes);
+    let limit = u64::from(limits::LEADER_CHANGES);
     let unexplained = count.saturating_sub(restarts_within(snapshot, uptime));
     // Once this session has observed a whole window, the changes that it saw are more precise than the counter.
     if unexplained < limit || snapshot.leader_changes.window >= LEADER_CHANGE_WINDOW {

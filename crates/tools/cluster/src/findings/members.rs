@@ -10,7 +10,7 @@ use super::outsiders::outsider;
 use super::pod::Pod;
 use super::quorum::public_endpoint;
 use super::step;
-use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
+use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, limits};
 use crate::plan::{Etcdctl, Feature, Operation, advised_step};
 use quorate_advice::text::printable;
 use quorate_observe::{
@@ -372,20 +372,20 @@ fn examine_or_remove(
 }
 
 /// No member is far behind, in replication or in applying.
-pub(super) fn lag(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn lag(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.lag)) {
         return Verdict::NoInput(reason);
     }
     check_each_member(snapshot, |member| {
         let behind = *member.lag.known()?;
-        if behind <= thresholds.lag_entries || member.is_learner {
+        if behind <= limits::LAG_ENTRIES || member.is_learner {
             return None;
         }
         let unapplied = match (member.commit_index.known(), member.applied_index.known()) {
             (Some(commit), Some(applied)) => commit.saturating_sub(*applied),
             _ => 0,
         };
-        let (what, advice) = if unapplied > thresholds.lag_entries {
+        let (what, advice) = if unapplied > limits::LAG_ENTRIES {
             (
                 "is slow to apply entries",
                 "Its disk or CPU is too slow, or a defragmentation or compaction is running.",

@@ -14,6 +14,7 @@ mod host;
 mod latency;
 mod leader;
 mod learners;
+pub mod limits;
 mod links;
 mod load;
 mod local;
@@ -42,7 +43,7 @@ mod versions;
 
 pub use consistency::Agreement;
 pub use coverage::names;
-pub use load::{LoadLimits, needs_longer_observation};
+pub use load::needs_longer_observation;
 pub use name::Rule;
 pub use order::{FindingId, Nature, Topic};
 pub use releases::{minor_and_patch, patch_for_next_minor};

@@ -370,7 +370,7 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     for definition in RULES {
         report.add(definition, (definition.check)(snapshot, thresholds), snapshot);
     }
-    load::attribute_slowness(&mut report, snapshot, thresholds);
+    load::attribute_slowness(&mut report, snapshot);
     report.findings = report.findings.into_iter().map(|it| it.with_a_next_step(snapshot)).collect();
     other_hosts::add(&mut report, snapshot, thresholds);
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);

@@ -6,7 +6,7 @@ use super::Topic;
 use super::coverage::names;
 use super::learners::remove_first;
 use super::{
-    Finding, Location, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, corruption,
+    Finding, Location, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, corruption, limits,
 };
 use crate::plan::{
     Etcdctl, Operation, QUOTA_HEADROOM_LIMIT, alarm_name, blocking_learners, down_members, is_down,
@@ -44,8 +44,8 @@ fn finding_for(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alar
             let finding =
                 finding.chart(Measure::DbSize).location(Location::Keys { prefix: String::new() });
             let sizes = member.map_or_else(String::new, sizes);
-            if has_room_again(snapshot, thresholds) {
-                let state = match member.filter(|member| !has_room(member, thresholds)) {
+            if has_room_again(snapshot) {
+                let state = match member.filter(|member| !has_room(member)) {
                     Some(_) => format!(
                         "the serving voters have room again, although this member may not{sizes}"
                     ),
@@ -77,12 +77,12 @@ fn sizes(member: &MemberSnapshot) -> String {
 
 /// Whether the database of every voter that is not down is known to be well below its quota. Reclaiming space again
 /// would not shrink the other members' databases.
-fn has_room_again(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
-    snapshot.voters().all(|voter| is_down(snapshot, voter) || has_room(voter, thresholds))
+fn has_room_again(snapshot: &ClusterSnapshot) -> bool {
+    snapshot.voters().all(|voter| is_down(snapshot, voter) || has_room(voter))
 }
 
-fn has_room(member: &MemberSnapshot, thresholds: &Thresholds) -> bool {
-    let limit = thresholds.quota_warning.min(QUOTA_HEADROOM_LIMIT);
+fn has_room(member: &MemberSnapshot) -> bool {
+    let limit = limits::QUOTA_WARNING.min(QUOTA_HEADROOM_LIMIT);
     let sizes = member.db_size.known().zip(member.db_quota.last());
     sizes.is_some_and(|(size, quota)| (*size as f64) < limit * *quota as f64)
 }
@@ -242,7 +242,7 @@ impl LiveData {
 }
 
 /// No database is close to its quota. Suppressed while a NOSPACE alarm is active, which has its own finding.
-pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn quota(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let mut responding =
         snapshot.members.iter().filter(|member| member.term.known().is_some()).peekable();
     if responding.peek().is_some() && responding.all(MemberSnapshot::has_no_quota) {
@@ -261,8 +261,8 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         .partition(|(member, ..)| member.is_learner);
     let share = |size: u64, quota: u64| size as f64 / quota.max(1) as f64;
     let severity = |share: f64| match share {
-        share if share >= thresholds.quota_critical => Some(Severity::Critical),
-        share if share >= thresholds.quota_warning => Some(Severity::Warning),
+        share if share >= limits::QUOTA_CRITICAL => Some(Severity::Critical),
+        share if share >= limits::QUOTA_WARNING => Some(Severity::Warning),
         _ => None,
     };
     let findings = [Severity::Critical, Severity::Warning].into_iter().filter_map(|wanted| {
@@ -271,7 +271,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         let alike: Vec<_> = alike.copied().collect();
         let highest_share =
             alike.iter().map(|(_, size, quota)| share(*size, *quota)).reduce(f64::max)?;
-        Some(nearly_full(snapshot, thresholds, wanted, &alike, highest_share * 100.0))
+        Some(nearly_full(snapshot, wanted, &alike, highest_share * 100.0))
     });
     let learners = learners.iter().filter_map(|&(learner, size, quota)| {
         Some(full_learner(
@@ -311,7 +311,6 @@ fn advice_for_a_learner(place: &Place) -> String {
 /// database size and quota in bytes. `percent` is the highest quota usage among them.
 fn nearly_full(
     snapshot: &ClusterSnapshot,
-    thresholds: &Thresholds,
     severity: Severity,
     full: &[(&MemberSnapshot, u64, u64)],
     percent: f64,
@@ -330,7 +329,7 @@ fn nearly_full(
         .chart(Measure::DbSize)
         .location(Location::Keys { prefix: String::new() });
     let is_mostly_free = |(member, size, _): &(&MemberSnapshot, u64, u64)| {
-        let limit = thresholds.in_use_share * *size as f64;
+        let limit = limits::IN_USE_SHARE * *size as f64;
         member.db_in_use.known().is_some_and(|in_use| (*in_use as f64) < limit)
     };
     if full.iter().all(is_mostly_free) {
@@ -354,14 +353,14 @@ fn nearly_full(
 }
 
 /// No database file is mostly free space.
-pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn fragmentation(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.db_in_use)) {
         return Verdict::NoInput(reason);
     }
     let findings = snapshot.members.iter().filter_map(|member| {
         let (size, in_use) = (*member.db_size.known()?, *member.db_in_use.known()?);
         let share = in_use as f64 / size.max(1) as f64;
-        if size < thresholds.fragmentation_min_bytes || share >= thresholds.in_use_share {
+        if size < limits::FRAGMENTATION_MIN_BYTES || share >= limits::IN_USE_SHARE {
             return None;
         }
         let free = (1.0 - share) * 100.0;

@@ -3,14 +3,14 @@
 //! Large reads and write storms take CPU time, memory and disk bandwidth from the member, so its fsyncs, commits and
 //! reads all take longer. A new disk would not help.
 
-use crate::findings::{Finding, Report, Rule, Severity, Thresholds};
+use crate::findings::{Finding, Report, Rule, Severity, limits};
 use quorate_observe::ClusterSnapshot;
 
 /// The rules that report latency without knowing its cause.
 const LATENCY_RULES: [Rule; 4] = [Rule::Fsync, Rule::Commit, Rule::ReadLatency, Rule::PeerLatency];
 
 /// Moves each latency finding that a load finding explains into that finding's evidence.
-pub fn attribute_slowness(report: &mut Report, cluster: &ClusterSnapshot, thresholds: &Thresholds) {
+pub fn attribute_slowness(report: &mut Report, cluster: &ClusterSnapshot) {
     let is_latency = |finding: &Finding| LATENCY_RULES.contains(&finding.rule);
     let (latency_findings, mut kept): (Vec<_>, Vec<_>) =
         std::mem::take(&mut report.findings).into_iter().partition(is_latency);
@@ -22,7 +22,7 @@ pub fn attribute_slowness(report: &mut Report, cluster: &ClusterSnapshot, thresh
                 report.explained.push(slow);
             }
             None => {
-                if was_under_load(&slow, cluster, thresholds) {
+                if was_under_load(&slow, cluster) {
                     slow.advice.insert_str(
                         0,
                         "Heavy client load in the last minute may be the cause: check again a minute after it has ended. ",
@@ -53,9 +53,9 @@ fn explains(load: &Finding, slow: &Finding, cluster: &ClusterSnapshot) -> bool {
 }
 
 /// The percentiles cover a minute, so they stay high for longer than the load finding lasts.
-fn was_under_load(slow: &Finding, cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
+fn was_under_load(slow: &Finding, cluster: &ClusterSnapshot) -> bool {
     let loads = slow.members.iter().filter_map(|id| cluster.member(*id)?.load.known());
     let peak = loads.map(|load| load.peak_bytes_per_second).fold(0.0, f64::max);
     // One large response per second counts as heavy load.
-    peak >= thresholds.load.response_bytes
+    peak >= limits::RESPONSE_BYTES
 }

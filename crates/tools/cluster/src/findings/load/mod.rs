@@ -4,12 +4,10 @@
 
 mod culprit;
 mod disk;
-mod limits;
 mod rules;
 #[cfg(test)]
 mod tests;
 
-pub use limits::LoadLimits;
 pub use rules::needs_longer_observation;
 
 pub(super) use disk::attribute_slowness;

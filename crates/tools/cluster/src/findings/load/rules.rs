@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use quorate_advice::{Flag, Title};
 
-use super::LoadLimits;
 use super::culprit::Culprit;
 use crate::audit::{Gap, LeaseCount};
 use crate::findings::latency::is_latency_undecided;
 use crate::findings::{
-    Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, minor_and_patch,
+    Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, limits, minor_and_patch,
 };
 use crate::plan::Etcdctl;
 use quorate_advice::text::{bytes, printable};
@@ -74,18 +73,17 @@ fn into_verdict(cluster: &ClusterSnapshot, finding: Result<Option<Finding>, Stri
 /// Whether a one-shot check should keep polling: the rates are not known yet, or a rule needs more time to be sure. On
 /// a healthy cluster this ends with the second sample.
 pub fn needs_longer_observation(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
-    let limits = &thresholds.load;
     let is_warming_up = |m: &MemberSnapshot| m.state.is_reached() && m.load.is_warming_up();
     let is_undecided = |load: &MemberLoad| {
         let is_newly_slow =
-            load.slow_watchers > Some(0) && load.slow_watchers_for < limits.slow_watcher_time;
-        let is_one_off = LargeReads::of(load, limits).is_some_and(|reads| !reads.is_repeated());
+            load.slow_watchers > Some(0) && load.slow_watchers_for < limits::SLOW_WATCHER_TIME;
+        let is_one_off = LargeReads::of(load).is_some_and(|reads| !reads.is_repeated());
         load.window < OBSERVATION_MAX && (is_newly_slow || is_one_off)
     };
     let has_new_errors = |finding: &Finding| !is_observed_for(cluster, finding, ERROR_WINDOW_MIN);
     cluster.members.iter().any(is_warming_up)
         || is_latency_undecided(cluster, thresholds)
-        || failing_methods(cluster, limits).iter().any(has_new_errors)
+        || failing_methods(cluster).iter().any(has_new_errors)
         || loads(cluster).any(|(_, load)| is_undecided(load))
 }
 
@@ -98,7 +96,7 @@ struct LargeReads {
 
 impl LargeReads {
     /// `None` unless the mean response is large, overall or for one client.
-    fn of(load: &MemberLoad, limits: &LoadLimits) -> Option<Self> {
+    fn of(load: &MemberLoad) -> Option<Self> {
         let seconds = load.window.as_secs_f64();
         let reads = READ_METHODS.iter().filter_map(|name| load.methods.get(*name));
         let count = (reads.map(|method| method.per_second).sum::<f64>() * seconds).round();
@@ -113,13 +111,13 @@ impl LargeReads {
         let is_diluted =
             |(size, rate): &(f64, f64)| mean_bytes >= *size && bytes_per_second >= *rate;
         let is_large =
-            mean_bytes >= limits.response_bytes || limits.diluted_reads.iter().any(is_diluted);
+            mean_bytes >= limits::RESPONSE_BYTES || limits::DILUTED_READS.iter().any(is_diluted);
         let on_average = Self { count, mean_bytes, bytes_per_second };
-        is_large.then_some(on_average).or_else(|| Self::of_one_client(load, limits))
+        is_large.then_some(on_average).or_else(|| Self::of_one_client(load))
     }
 
     /// Finds large reads among many small ones, in Quorate's request statistics.
-    fn of_one_client(load: &MemberLoad, limits: &LoadLimits) -> Option<Self> {
+    fn of_one_client(load: &MemberLoad) -> Option<Self> {
         let top = load.known_top()?;
         let reads = top.flows.iter().filter(|flow| READ_METHODS.contains(&flow.method.as_str()));
         let mut each = reads.map(|flow| {
@@ -134,7 +132,7 @@ impl LargeReads {
         let is_current =
             |reads: &Self| load.response_bytes_per_second >= Some(reads.bytes_per_second / 2.0);
         each.find(|reads| {
-            reads.mean_bytes >= limits.response_bytes && reads.is_repeated() && is_current(reads)
+            reads.mean_bytes >= limits::RESPONSE_BYTES && reads.is_repeated() && is_current(reads)
         })
     }
 
@@ -143,9 +141,9 @@ impl LargeReads {
     }
 }
 
-pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub fn large_reads(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let findings = loads(cluster).filter_map(|(member, load)| {
-        let reads = LargeReads::of(load, &thresholds.load)?;
+        let reads = LargeReads::of(load)?;
         let severity = if reads.is_repeated() { Severity::Warning } else { Severity::Info };
         let mut finding = Finding::new(Rule::LargeReads, severity, format!("large range reads on {}", member.label()))
             .about([member.id])
@@ -163,11 +161,10 @@ pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
         let culprit = Culprit::of([load].into_iter(), &READ_METHODS, |row| row.response_bytes);
         Some(culprit.add_to(finding))
     });
-    let limits = &thresholds.load;
     let unclear = loads(cluster).filter(|(_, load)| {
-        load.response_bytes_per_second >= Some(limits.response_bytes_per_second)
+        load.response_bytes_per_second >= Some(limits::RESPONSE_BYTES_PER_SECOND)
             && load.known_top().is_none()
-            && LargeReads::of(load, limits).is_none()
+            && LargeReads::of(load).is_none()
     });
     let gaps = unclear.map(|(member, _)| {
         Gap::new(
@@ -184,28 +181,25 @@ pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
     }
 }
 
-pub fn write_storm(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    into_verdict(cluster, find_write_storm(cluster, &thresholds.load))
+pub fn write_storm(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+    into_verdict(cluster, find_write_storm(cluster))
 }
 
 /// Writes are a storm if they would soon fill the quota, or if they are frequent and proposals queue up. The error is
 /// the reason why the rates are unknown.
-fn find_write_storm(
-    cluster: &ClusterSnapshot,
-    limits: &LoadLimits,
-) -> Result<Option<Finding>, String> {
+fn find_write_storm(cluster: &ClusterSnapshot) -> Result<Option<Finding>, String> {
     let (leader, load) = leader_load(cluster)?;
     let rates = load.writes_per_second.zip(load.written_bytes_per_second);
     let (writes, written) = rates.ok_or("the leader's metrics do not count writes")?;
     let quota = leader.db_quota.last().copied().unwrap_or(QUOTA_DEFAULT_BYTES);
     let growth = written + writes * REVISION_OVERHEAD_BYTES;
     let free = quota.saturating_sub(leader.db_in_use.last().copied().unwrap_or_default());
-    let growth_in_fill_time = growth * limits.quota_fill_time.as_secs_f64();
-    // Kubernetes compacts twice within `quota_fill_time`, so the free space has to last for half of that time.
-    let fills_quota = written >= limits.written_bytes_per_second
+    let growth_in_fill_time = growth * limits::QUOTA_FILL_TIME.as_secs_f64();
+    // Kubernetes compacts twice within `QUOTA_FILL_TIME`, so the free space has to last for half of that time.
+    let fills_quota = written >= limits::WRITTEN_BYTES_PER_SECOND
         && (growth_in_fill_time >= quota as f64 || growth_in_fill_time / 2.0 >= free as f64);
     let pending: f64 = loads(cluster).filter_map(|(_, load)| load.pending_proposals).sum();
-    let is_backlogged = writes >= limits.writes_per_second && pending >= limits.pending_proposals;
+    let is_backlogged = writes >= limits::WRITES_PER_SECOND && pending >= limits::PENDING_PROPOSALS;
     if !fills_quota && !is_backlogged {
         return Ok(None);
     }
@@ -233,11 +227,10 @@ fn find_write_storm(
     Ok(Some(culprit.add_to(finding)))
 }
 
-pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub fn lease_leak(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let sample = cluster.audit.leases.as_ref().map(|audit| &audit.result);
-    let abandoned =
-        sample.and_then(|count| abandoned_leases(cluster, count.as_ref().ok()?, &thresholds.load));
-    match (find_lease_leak(cluster, &thresholds.load), abandoned, sample) {
+    let abandoned = sample.and_then(|count| abandoned_leases(cluster, count.as_ref().ok()?));
+    match (find_lease_leak(cluster), abandoned, sample) {
         (Ok(Some(finding)), ..) | (_, Some(finding), _) => Verdict::Checked(vec![finding]),
         (Ok(None), None, Some(Err(gap))) => Verdict::PartlyChecked(Vec::new(), vec![gap.clone()]),
         (by_counters, ..) => into_verdict(cluster, by_counters),
@@ -246,19 +239,15 @@ pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict
 
 /// Finds a leak in a sample of the leases. The leader's counters miss leaks from before the leader started, and leaks
 /// that are masked by many renewals of other leases.
-fn abandoned_leases(
-    cluster: &ClusterSnapshot,
-    count: &LeaseCount,
-    limits: &LoadLimits,
-) -> Option<Finding> {
+fn abandoned_leases(cluster: &ClusterSnapshot, count: &LeaseCount) -> Option<Finding> {
     let LeaseCount { total, estimated_without_keys: unused, mean_ttl_seconds: ttl, .. } = *count;
     let renewals = leader_load(cluster).ok()?.1.leases?.renewed_per_second;
     let unrenewed = match count.estimated_overdue {
-        overdue if overdue >= limits.leases => format!("about {overdue} are overdue for renewal"),
+        overdue if overdue >= limits::LEASES => format!("about {overdue} are overdue for renewal"),
         _ if are_mostly_renewed(unused, ttl as f64, renewals) => return None,
         _ => "few are renewed".to_owned(),
     };
-    let is_leak = unused >= limits.leases && ttl >= limits.lease_ttl.as_secs();
+    let is_leak = unused >= limits::LEASES && ttl >= limits::LEASE_TTL.as_secs();
     is_leak.then(|| {
         let evidence = format!(
             "of {total} leases, about {unused} have no keys (estimated from a sample); their mean TTL is {ttl} s, and {unrenewed}"
@@ -300,20 +289,17 @@ fn with_prune(finding: Finding, cluster: &ClusterSnapshot) -> Finding {
 
 /// Finds a leak in the leader's counters: many long leases that are mostly not renewed, and that keep growing in number
 /// or outnumber the keys. The error is the reason why the counters are unknown.
-fn find_lease_leak(
-    cluster: &ClusterSnapshot,
-    limits: &LoadLimits,
-) -> Result<Option<Finding>, String> {
+fn find_lease_leak(cluster: &ClusterSnapshot) -> Result<Option<Finding>, String> {
     let (_, load) = leader_load(cluster)?;
     let leases = load.leases.ok_or("the leader's metrics do not count leases")?;
     let LeaseLoad { granted_per_second: granted, ended_per_second: ended, .. } = leases;
     let (added, ttl) = (leases.added_since_start, leases.mean_ttl_seconds.unwrap_or_default());
     let is_mostly_renewed = are_mostly_renewed(added, ttl, leases.renewed_per_second);
-    let is_growing = ended <= granted / 2.0 && (granted - ended) * ttl >= limits.projected_leases;
+    let is_growing = ended <= granted / 2.0 && (granted - ended) * ttl >= limits::PROJECTED_LEASES;
     // A key has at most one lease, so any leases beyond the number of keys have no keys.
     let without_keys = load.keys.map_or(0, |keys| added.saturating_sub(keys));
-    let has_unused = without_keys >= limits.leases;
-    let can_add_up = added >= limits.leases && ttl >= limits.lease_ttl.as_secs_f64();
+    let has_unused = without_keys >= limits::LEASES;
+    let can_add_up = added >= limits::LEASES && ttl >= limits::LEASE_TTL.as_secs_f64();
     if !can_add_up || is_mostly_renewed || !(is_growing || has_unused) {
         return Ok(None);
     }
@@ -330,9 +316,9 @@ fn find_lease_leak(
     Ok(Some(culprit.unwrap_or_default().add_to(finding)))
 }
 
-pub fn slow_watchers(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    let limit = thresholds.load.slow_watcher_time;
-    let slow = loads(cluster).filter(|(_, load)| load.slow_watchers_for >= limit);
+pub fn slow_watchers(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+    let slow =
+        loads(cluster).filter(|(_, load)| load.slow_watchers_for >= limits::SLOW_WATCHER_TIME);
     let findings = slow.map(|(member, load)| {
         let [slow, all, pending] = [load.slow_watchers, load.watchers, load.pending_events]
             .map(Option::unwrap_or_default);
@@ -359,8 +345,8 @@ pub fn slow_watchers(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     if_load_is_known(cluster, findings)
 }
 
-pub fn error_rate(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    let findings = failing_methods(cluster, &thresholds.load).into_iter();
+pub fn error_rate(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+    let findings = failing_methods(cluster).into_iter();
     if_load_is_known(
         cluster,
         findings.filter(|finding| is_observed_for(cluster, finding, ERROR_WINDOW_MIN)),
@@ -375,7 +361,7 @@ fn is_observed_for(cluster: &ClusterSnapshot, finding: &Finding, window: Duratio
 
 /// One finding per gRPC method whose errors, summed over all members, reach both limits. It names the most frequent
 /// code.
-fn failing_methods(cluster: &ClusterSnapshot, limits: &LoadLimits) -> Vec<Finding> {
+fn failing_methods(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut methods = BTreeMap::<&str, (f64, BTreeMap<&str, f64>)>::new();
     for (name, method) in loads(cluster).flat_map(|(_, load)| &load.methods) {
         let (requests, errors) = methods.entry(name.as_str()).or_default();
@@ -388,7 +374,7 @@ fn failing_methods(cluster: &ClusterSnapshot, limits: &LoadLimits) -> Vec<Findin
     }
     let findings = methods.into_iter().filter_map(|(name, (requests, errors))| {
         let failed: f64 = errors.values().sum();
-        if failed < limits.errors_per_second || failed < requests * limits.error_share {
+        if failed < limits::ERRORS_PER_SECOND || failed < requests * limits::ERROR_SHARE {
             return None;
         }
         let (code, _) = errors.iter().max_by(|a, b| a.1.total_cmp(b.1))?;
