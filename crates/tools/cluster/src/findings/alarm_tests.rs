@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::tests::{add_learner, finding, found};
+use super::tests::{add_learner, finding, finding_in, found};
 use super::*;
 use crate::plan::{self, Operation};
 use quorate_observe::samples::{self, IDS};
@@ -10,10 +10,6 @@ use quorate_observe::{Alarm, AlarmKind, ClusterSnapshot, Fault, MemberId, Member
 
 const DISARM: &str = "alarm disarm --guarded";
 const REMOVE_4: &str = "member remove 4 --guarded";
-
-fn finding_in(cluster: &ClusterSnapshot, rule: &str) -> Finding {
-    finding(rule, |s| s.clone_from(cluster))
-}
 
 /// Each remedy's commands without the program and its endpoints, or `blocked`.
 fn offered(finding: &Finding) -> Vec<&str> {

@@ -114,11 +114,8 @@ fn a_member_is_added_only_to_voters_that_agree() {
 
 #[test]
 fn consistency_passes_only_if_every_voter_was_hashed() {
-    let passed = report(|_| {})
-        .passed
-        .into_iter()
-        .find(|passed| passed.rule.name() == "consistency")
-        .unwrap();
+    let all = report(|_| {}).passed;
+    let passed = all.iter().find(|passed| passed.rule.name() == "consistency").unwrap();
     assert!(passed.statement.ends_with("(hashed 4m ago)"), "{passed:?}");
     assert!(is_unchecked(&report(|s| s.audit.data = None), "consistency"));
     assert!(is_unchecked(&report(|s| comparison(s).hashes.truncate(2)), "consistency"));

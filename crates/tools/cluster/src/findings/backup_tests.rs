@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_host::examination::BackupService;
 
-use super::tests::{found, report};
+use super::tests::{backup_status, found, report};
 use crate::audit::BackupStatus;
 use quorate_observe::{ClusterId, OtherHost, Value, samples};
 
@@ -25,18 +25,13 @@ fn age_of_the_last_backup() {
     assert_eq!(with(None, None), ["warning backup"]);
     assert!(with(Some(100), Some(true)).is_empty(), "a weekly schedule");
     assert_eq!(with(Some(1), Some(false)), ["warning backup"]);
-    let warned = found(|s| {
-        s.audit.backup.as_mut().unwrap().result.as_mut().unwrap().warning = Some("a store".into());
-    });
+    let warned = found(|s| backup_status(s).warning = Some("a store".into()));
     assert_eq!(warned, ["warning backup"]);
 }
 
 #[test]
 fn an_unhealthy_agent_may_not_know_the_newest_backup() {
-    let report = report(|s| {
-        let status = s.audit.backup.as_mut().unwrap().result.as_mut().unwrap();
-        status.is_agent_healthy = Some(false);
-    });
+    let report = report(|s| backup_status(s).is_agent_healthy = Some(false));
     let title = "the backup agent is unhealthy; the last backup that it knows of is 12m old";
     assert_eq!(report.findings[0].title, title);
 }
@@ -50,9 +45,7 @@ fn the_agents_report_of_two_clusters_is_one_critical_finding_on_either_side() {
             current_id: current_id.into(),
             current_endpoint: Some("http://192.0.2.9:2379".into()),
         };
-        report(|s| {
-            s.audit.backup.as_mut().unwrap().result.as_mut().unwrap().two_clusters = Some(two)
-        })
+        report(|s| backup_status(s).two_clusters = Some(two))
     };
     for (report, evidence) in [
         (with(&own_id, "7"), "is the old one; the current one is 7 at http://192.0.2.9:2379"),
@@ -81,7 +74,7 @@ fn both_sides_of_a_recovery_are_one_finding_over_ssh() {
     {
         let view = Some(Box::new(current.clone()));
         let report = report(|s| {
-            s.audit.backup.as_mut().unwrap().result.as_mut().unwrap().two_clusters = reported;
+            backup_status(s).two_clusters = reported;
             s.audit.other_hosts = vec![OtherHost { name: Some("new".into()), view, failure: None }];
         });
         let [finding] = &report.findings[..] else { panic!("{report:#?}") };
@@ -97,7 +90,7 @@ fn both_sides_of_a_recovery_are_one_finding_over_ssh() {
 fn a_stopped_service_that_left_its_status_is_started() {
     let report = report(|s| {
         s.audit.host.get_or_insert_default().backup_service = BackupService::Down;
-        s.audit.backup.as_mut().unwrap().result.as_mut().unwrap().is_agent_healthy = Some(false);
+        backup_status(s).is_agent_healthy = Some(false);
     });
     assert_eq!(report.findings[0].next_step().unwrap().title.to_string(), "start it");
 }

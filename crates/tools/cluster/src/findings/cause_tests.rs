@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::tests::{finding, found, report};
+use super::tests::{backup_status, finding, found, report};
 use super::*;
 use quorate_observe::{
     ClusterId, ClusterSnapshot, HostMember, HostReport, Issuer, MemberState, PeerIdentity, Port,
@@ -70,8 +70,7 @@ fn only_a_slow_leader_is_advised_to_move() {
 fn a_backup_that_an_outage_has_stopped_needs_no_other_schedule() {
     let report = report(|cluster| {
         *cluster = samples::no_quorum();
-        cluster.audit.backup.as_mut().unwrap().result.as_mut().unwrap().is_agent_healthy =
-            Some(false);
+        backup_status(cluster).is_agent_healthy = Some(false);
     });
     let backup = report.findings.iter().find(|it| it.rule.name() == "backup").unwrap();
     assert!(backup.advice == "Backups resume once the cluster serves again.", "{backup:#?}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::tests::{found, report};
+use super::tests::{backup_status, found, report};
 use super::*;
 use crate::audit::{Gap, GapKind};
 use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, MethodLoad, Value, samples};
@@ -109,7 +109,7 @@ fn an_absent_or_starting_agent_is_no_problem() {
     );
     let starting = |age: Option<Duration>| {
         report(|cluster| {
-            let status = cluster.audit.backup.as_mut().unwrap().result.as_mut().unwrap();
+            let status = backup_status(cluster);
             (status.is_agent_healthy, status.is_agent_starting) = (Some(false), true);
             status.last_success = age.map(|age| samples::moment() - age);
         })

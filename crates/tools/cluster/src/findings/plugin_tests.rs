@@ -2,6 +2,7 @@
 
 use quorate_advice::{Via, Workload};
 
+use super::tests::finding_in;
 use super::{Finding, Thresholds, evaluate};
 use crate::plan::{Operation, shrink_a_learner};
 use quorate_observe::{ClusterSnapshot, samples};
@@ -40,15 +41,7 @@ fn a_volume_is_discarded_only_while_the_pod_can_rejoin() {
         for member in &mut cluster.members {
             member.peer_urls = vec![format!("https://{}.a:2380", member.name)];
         }
-        let mut findings = evaluate(&cluster, &Thresholds::default()).findings.into_iter();
-        findings
-            .find(|it| it.rule.name() == "member-up")
-            .unwrap()
-            .remedies
-            .pop()
-            .unwrap()
-            .commands
-            .concat()
+        finding_in(&cluster, "member-up").remedies.pop().unwrap().commands.concat()
     };
     assert_eq!(
         last_command(of_a_chart(samples::one_down())),

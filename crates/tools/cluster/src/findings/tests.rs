@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::rules::RULES;
 use super::*;
+use crate::audit::BackupStatus;
 use crate::plan::Operation;
 use quorate_observe::{
     Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Quorum,
@@ -25,6 +26,14 @@ pub(super) fn found(change: impl FnOnce(&mut ClusterSnapshot)) -> Vec<String> {
 /// The first finding of `rule`.
 pub(super) fn finding(rule: &str, change: impl FnOnce(&mut ClusterSnapshot)) -> Finding {
     report(change).findings.into_iter().find(|finding| finding.rule.name() == rule).unwrap()
+}
+
+pub(super) fn finding_in(cluster: &ClusterSnapshot, rule: &str) -> Finding {
+    finding(rule, |s| s.clone_from(cluster))
+}
+
+pub(super) fn backup_status(cluster: &mut ClusterSnapshot) -> &mut BackupStatus {
+    cluster.audit.backup.as_mut().unwrap().result.as_mut().unwrap()
 }
 
 pub(super) fn add_learner(cluster: &mut ClusterSnapshot, n: u64) {

@@ -3,7 +3,8 @@
 use quorate_advice::Supervisor;
 use quorate_host::examination::{Deleted, Examined, Fault};
 
-use crate::findings::{Finding, Severity, Thresholds, evaluate};
+use crate::findings::tests::finding_in;
+use crate::findings::{Finding, Severity};
 use quorate_observe::{ClusterSnapshot, HostMember, HostReport, Sighting, Stranger, samples};
 
 /// The first finding about `n1`, which runs in a unit on this host.
@@ -19,11 +20,7 @@ fn about_n1(mut cluster: ClusterSnapshot, change: impl Fn(&mut HostMember)) -> F
     };
     change(&mut local);
     cluster.audit.host = Some(HostReport { members: vec![local], ..HostReport::default() });
-    evaluate(&cluster, &Thresholds::default())
-        .findings
-        .into_iter()
-        .find(|it| it.rule.name() == "local-member")
-        .unwrap()
+    finding_in(&cluster, "local-member")
 }
 
 #[test]
