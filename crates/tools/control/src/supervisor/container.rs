@@ -7,13 +7,11 @@
 //! no other owner, the old container is renamed and kept, and a new one takes its name. `id`
 //! identifies the recovery, not a container.
 
-use std::time::Duration;
-
 use quorate_advice::shell::quote;
 use quorate_host::examination::supervisor_of;
 
 use super::engine::Engine;
-use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor};
+use super::interface::{Commands, Observed, Supervisor};
 use super::systemd;
 use crate::config_file;
 use crate::edit::{Change, Draft, edit_container};
@@ -125,10 +123,6 @@ impl Supervisor for Container<'_> {
         // The old container is the copy that `recreate` made without a policy.
         engine.create(self.name, self.spec())?;
         engine.run(&["rm", &old]).map(drop)
-    }
-
-    fn settle_time(&self) -> Duration {
-        SETTLE_TIME
     }
 
     fn has_restarted(&self) -> Result<bool> {

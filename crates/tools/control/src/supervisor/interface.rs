@@ -8,8 +8,6 @@ use crate::edit::{Change, Draft};
 use crate::error::Result;
 use crate::member::ContainerSpec;
 
-/// Longer than the default restart delays of systemd and supervisord.
-pub const SETTLE_TIME: Duration = Duration::from_millis(1500);
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Every method that changes the host must be safe to repeat.
@@ -43,10 +41,6 @@ pub trait Supervisor {
     /// How long the member may take to release its data after [`Self::stop`].
     fn stop_timeout(&self) -> Duration {
         STOP_TIMEOUT
-    }
-    /// How long to watch the stopped member, because something unknown may start it again.
-    fn settle_time(&self) -> Duration {
-        Duration::ZERO
     }
     /// Whether something else has started the member since [`Self::stop`].
     fn has_restarted(&self) -> Result<bool> {

@@ -13,7 +13,7 @@ use quorate_files::durable::write_atomic;
 use quorate_host::installation::Server;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::interface::{Commands, Observed, SETTLE_TIME, STOP_TIMEOUT, Supervisor};
+use super::interface::{Commands, Observed, STOP_TIMEOUT, Supervisor};
 use super::launch::Launch;
 use crate::config_file::remove;
 use crate::error::{ControlError, Result};
@@ -123,10 +123,6 @@ impl Supervisor for Process<'_> {
 
     fn stop_timeout(&self) -> Duration {
         if self.is_own() { STOP_TIMEOUT } else { Duration::from_secs(1800) }
-    }
-
-    fn settle_time(&self) -> Duration {
-        SETTLE_TIME
     }
 
     fn has_restarted(&self) -> Result<bool> {

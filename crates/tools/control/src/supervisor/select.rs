@@ -18,6 +18,8 @@ use crate::mount_point::is_mount_point;
 use crate::{config_file, state};
 
 const POLL: Duration = Duration::from_millis(100);
+/// Longer than the default restart delays of systemd and supervisord.
+const SETTLE_TIME: Duration = Duration::from_millis(1500);
 
 impl MemberSetup {
     pub fn supervisor(&self) -> Box<dyn Supervisor + '_> {
@@ -107,9 +109,12 @@ pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
         }
         std::thread::sleep(POLL);
     }
+    // Something unknown may start a container or a plain process again.
+    let may_restart = member.installation.container.is_some()
+        || matches!(member.installation.control, Control::Container { .. } | Control::Unmanaged);
     let stopped_at = Instant::now();
-    while was_running && stopped_at.elapsed() < supervisor.settle_time() {
-        std::thread::sleep(supervisor.settle_time() / 3);
+    while was_running && may_restart && stopped_at.elapsed() < SETTLE_TIME {
+        std::thread::sleep(SETTLE_TIME / 3);
         check_stopped(member)?;
     }
     Ok(format!("{} is stopped", member.name()))

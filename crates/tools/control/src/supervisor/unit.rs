@@ -144,10 +144,6 @@ impl Supervisor for Unit<'_> {
         }
     }
 
-    fn settle_time(&self) -> Duration {
-        self.container().map_or(Duration::ZERO, |container| container.settle_time())
-    }
-
     fn has_restarted(&self) -> Result<bool> {
         self.container().map_or(Ok(false), |container| container.has_restarted())
     }
