@@ -117,9 +117,8 @@ async fn a_value_needs_evidence_that_the_api_server_reads_it() {
 async fn the_file_of_this_hosts_api_server_decides() {
     let stage = Stage::kubernetes("a").await;
     for name in ["db", "live"] {
-        stage
-            .cluster
-            .etcdctl(&format!("put /registry/secrets/shop/{name} k8s:enc:kms:v2:vault:data"));
+        let put = format!("put /registry/secrets/shop/{name} k8s:enc:kms:v2:vault:data");
+        stage.cluster.etcdctl(&put);
     }
     let file = stage.export("keys", "/registry/");
     stage.cluster.etcdctl("del /registry/secrets/shop/db");

@@ -200,12 +200,8 @@ async fn compacted_revisions_are_not_listed_as_lost() {
     stage.agent.backup(&["now"]).await.ok();
     stage.lose_bucket_list();
 
-    stage
-        .recovery(&stage.store)
-        .run(&["recover", "--dry-run"])
-        .await
-        .ok()
-        .prints("Data loss      none\n");
+    let recovery = stage.recovery(&stage.store);
+    recovery.run(&["recover", "--dry-run"]).await.ok().prints("Data loss      none\n");
     let alone = export(stage.data_dir(), None, &stage.path("alone.db")).expect("an export");
     let ranges = alone.findings.missing.iter().filter(|line| line.starts_with("revision"));
     assert_eq!(ranges.count(), 1, "{:#?}", alone.findings.missing);

@@ -17,8 +17,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
 use crate::support::{
-    QUORATE, RunOutput, Stage, assert_shows, compact, compact_all, delete_prefix, get_all, pairs,
-    put, put_leased, text,
+    QUORATE, RunOutput, Stage, assert_shows, compact_all, delete_prefix, pairs, put, put_leased,
+    text,
 };
 
 const ETCD: &str = "3.7.4";
@@ -347,8 +347,7 @@ async fn a_rejected_restore_has_nothing_to_undo_and_warns_before_a_late_resume()
     let resume = format!("restore-keys --resume {undo} --dry-run");
     assert!(!stage.run(&resume).await.ok().stdout.contains("compacted"));
     delete_prefix(&stage.client, "/k/").await;
-    let revision = get_all(&stage.client).await.1;
-    compact(&stage.client, revision).await;
+    compact_all(&stage.client).await;
     let warned = stage.run(&resume).await.ok().stdout;
     assert!(warned.contains("has been compacted") && warned.contains(TRIGGER_KEY), "{warned}");
 
