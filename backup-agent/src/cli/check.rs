@@ -19,6 +19,7 @@ use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
 use super::flags::StoreFlags;
+use super::scope::NamedCluster;
 use super::{print, service};
 use crate::daemon::{ActiveAgent, Status};
 
@@ -69,16 +70,6 @@ struct Report<'a> {
 }
 
 impl HealthFlags {
-    /// A verdict on a named cluster is about that cluster's backups, and not about another's in the same store.
-    pub async fn select_named_cluster(&mut self, connection: &Connection) -> Result<()> {
-        // The service's store has already been matched with its cluster, also while that is down.
-        if self.cluster_id.is_none() && connection.service_in_use().is_none() {
-            let id = connection.id_if_typed().await.map_err(super::cluster::convert)?;
-            self.cluster_id = id.map(|id| format!("{id:x}"));
-        }
-        Ok(())
-    }
-
     /// What this host's service reports, if it uses this store and does not do its work. It cannot say so in the lease if
     /// it is a standby, or if the store rejects it.
     fn failing_service(&self) -> Option<Status> {
@@ -129,11 +120,13 @@ impl HealthFlags {
         })
     }
 
-    pub async fn assess(&self, place: &Place) -> Result<Assessment> {
+    pub async fn assess(&self, connection: &Connection, place: &Place) -> Result<Assessment> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let local = || local_agents_cluster().filter(|id| has_only_neighbours(&catalogue, id));
-        let scope = self.cluster_id.clone().or_else(local);
+        let given = self.cluster_id.as_deref();
+        let named = NamedCluster::Required.scope(given, None, &catalogue, connection).await;
+        let scope = named.or_else(local);
         let scope = scope.as_deref();
         let agent = match select_timeline(&catalogue, scope) {
             Ok(timeline) => ActiveAgent::find(&store, cluster_of(timeline)).await,
@@ -151,12 +144,11 @@ impl HealthFlags {
 
     /// What `check` reports, or `None` if the store has no backup. Only invalid settings are an error.
     pub async fn verdict(&self, place: &Place) -> Result<Option<Checked>> {
+        let assessed = self.assess(&Connection::default(), place).await;
         let assessed =
-            self.assess(place).await.and_then(|Assessment { health, warning, .. }| {
-                match health.taken_at {
-                    Some(taken_at) => Ok(checked(&health, taken_at, warning)),
-                    None => health.into_result().map(|()| Checked::default()),
-                }
+            assessed.and_then(|Assessment { health, warning, .. }| match health.taken_at {
+                Some(taken_at) => Ok(checked(&health, taken_at, warning)),
+                None => health.into_result().map(|()| Checked::default()),
             });
         match assessed {
             Ok(checked) => Ok(Some(checked)),
@@ -193,13 +185,9 @@ fn local_agents_cluster() -> Option<String> {
 }
 
 impl CheckCommand {
-    pub async fn run(mut self, context: &Context) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
         let Context { ui, place, connection, .. } = context;
-        self.flags
-            .select_named_cluster(connection)
-            .await
-            .inspect_err(|it| print_failure(it, ui))?;
-        let assessed = self.flags.assess(place).await;
+        let assessed = self.flags.assess(connection, place).await;
         let Assessment { catalogue, health, warning, .. } =
             assessed.inspect_err(|error| print_failure(error, ui))?;
         let Some(taken_at) = health.taken_at else {

@@ -14,6 +14,7 @@ use quorate_context::{Context, Output, Ui};
 use super::flags::OptionalStoreFlags;
 use super::print;
 use super::run::stop_on_signal;
+use super::scope::NamedCluster;
 use super::selection::required_store;
 
 #[derive(Args, Debug)]
@@ -76,14 +77,12 @@ impl DrillCommand {
         let (store, keys) = (store.as_ref(), &self.store.keys()?);
         let catalogue = Catalogue::read_expecting_backups(store).await?;
         let target = &self.id.clone().map_or(Target::LatestRecorded, Target::from);
-        let request = Request {
-            store,
-            keys,
-            scope: self.cluster_id.as_deref(),
-            target,
-            directory,
-            may_mark: true,
-        };
+        let given = self.cluster_id.as_deref();
+        let scope = NamedCluster::Preferred
+            .scope(given, self.id.as_ref(), &catalogue, &context.connection)
+            .await;
+        let scope = scope.as_deref();
+        let request = Request { store, keys, scope, target, directory, may_mark: true };
         // A drill must also work while the cluster is lost, so it neither looks for one nor needs its TLS files.
         let connected = if context.connection.is_named() {
             Some(super::cluster::connect(&context.connection).await)

@@ -50,7 +50,7 @@ impl FetchCommand {
         result.inspect_err(|error| print::failure_as_json(context, error))
     }
 
-    async fn fetch(self, context: &Context) -> Result<()> {
+    async fn fetch(mut self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();
         let place = &context.place;
@@ -62,6 +62,7 @@ impl FetchCommand {
         }
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
+        self.state.select_cluster(&catalogue, &context.connection).await;
         let spool = spool_beside(&self.file)?;
         let keys = self.store.keys()?;
         if self.included {
@@ -82,17 +83,9 @@ impl FetchCommand {
             }
             return Ok(());
         }
-        let state = self
-            .state
-            .materialize(
-                ui,
-                store.as_ref(),
-                &catalogue,
-                &keys,
-                (spool.path(), Purpose::SnapshotFile),
-                place,
-            )
-            .await?;
+        let into = (spool.path(), Purpose::SnapshotFile);
+        let state =
+            self.state.materialize(store.as_ref(), &catalogue, &keys, into, context).await?;
         let fetched = save(&state, &self.file, place)?;
         match ui.format() {
             Output::Json => ui.json(&fetched),

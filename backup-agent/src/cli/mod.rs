@@ -29,6 +29,7 @@ mod recover;
 mod restore;
 mod run;
 mod saved_access;
+mod scope;
 mod selection;
 mod service;
 mod settings;

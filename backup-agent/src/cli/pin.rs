@@ -10,6 +10,7 @@ use quorate_context::{Context, Ui};
 use serde::Serialize;
 
 use super::flags::StoreFlags;
+use super::scope::NamedCluster;
 
 #[derive(Args, Debug)]
 pub struct PinCommand {
@@ -47,8 +48,14 @@ impl PinCommand {
         context.ui.survive_closed_stdout();
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
-        let find = |requested| find_backup(&catalogue, self.cluster_id.as_deref(), requested);
-        let backups = self.ids.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+        let given = self.cluster_id.as_deref();
+        let mut backups = Vec::new();
+        for id in &self.ids {
+            let scope = NamedCluster::Required
+                .scope(given, Some(id), &catalogue, &context.connection)
+                .await;
+            backups.push(find_backup(&catalogue, scope.as_deref(), id)?);
+        }
         let mut changes = Vec::new();
         for (requested, backup) in self.ids.iter().zip(backups) {
             Pin::Manual.set(store.as_ref(), &backup).await?;

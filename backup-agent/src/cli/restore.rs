@@ -4,12 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_advice::{Call, Place};
+use quorate_advice::{Call, Flag};
 use quorate_backup::backup::import::ExternalSnapshot;
 use quorate_backup::catalogue::{Catalogue, notes};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::import_facts::is_imported;
-use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::resolve::{Materialized, Purpose};
 use quorate_backup::restore::data_dir::{
@@ -20,13 +19,15 @@ use quorate_backup::restore::earlier::{Unfinished, fingerprint, next_bump};
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::space::{Job, Sizes, free_bytes};
 use quorate_backup::system::spool::Spool;
-use quorate_context::{Context, Output, Ui};
+use quorate_context::{Context, Output};
 use quorate_net::MemberUrl;
 use serde::Serialize;
 
 use super::flags::OptionalStoreFlags;
 use super::print;
 use super::selection::{StateFlags, required_store};
+
+const COMMAND: [&str; 2] = ["backup", "restore"];
 
 /// etcd allocates the WAL segment that it writes, and the next one.
 const ETCD_START_BYTES: u64 = 2 * 64_000_000;
@@ -137,22 +138,18 @@ impl TargetFlags {
         Some(self.bump_revision.unwrap_or(default)).filter(|bump| *bump > 0)
     }
 
-    /// The complete restore command for one member. `source` holds the arguments that select the state.
-    fn command(&self, target: &Target, name: &str, source: &[String]) -> Call {
-        let mut args = [&["backup", "restore"].map(str::to_owned), source].concat();
-        let mut flag = |flag: &str, value: String| args.extend([flag.to_owned(), value]);
-        flag("--name", name.to_owned());
-        flag("--data-dir", member_path(&self.data_dir, target, name));
-        if let Some(wal_dir) = &self.wal_dir {
-            flag("--wal-dir", member_path(wal_dir, target, name));
-        }
-        flag("--initial-cluster", self.initial_cluster.clone());
-        if let Some(token) = &self.initial_cluster_token {
-            flag("--initial-cluster-token", token.to_owned());
-        }
-        // The default depends on the store, which may have changed by then.
-        flag("--bump-revision", target.bump_revision.unwrap_or_default().to_string());
-        let call = Call::new(args).with_store();
+    /// The complete restore command for one member. `source` is its start, which selects the state.
+    fn command(&self, target: &Target, name: &str, source: &Call) -> Call {
+        let call = source
+            .clone()
+            .with_value(Flag::Name, name)
+            .with_value(Flag::DataDir, member_path(&self.data_dir, target, name))
+            .with_each(Flag::WalDir, self.wal_dir.iter().map(|dir| member_path(dir, target, name)))
+            .with_value(Flag::InitialCluster, &self.initial_cluster)
+            .with_each(Flag::InitialClusterToken, &self.initial_cluster_token)
+            // The default depends on the store, which may have changed by then.
+            .with_value(Flag::BumpRevision, target.bump_revision.unwrap_or_default())
+            .with_store();
         if is_on_this_host(target, name) { call } else { call.elsewhere() }
     }
 }
@@ -180,37 +177,26 @@ fn is_on_this_host(target: &Target, name: &str) -> bool {
     host(name) == host(&target.name)
 }
 
-/// The arguments that select `revision`, built on `base`.
-fn source_arguments(base: &Manifest, revision: i64) -> Vec<String> {
-    let mut args = vec![base.id.to_string()];
-    if revision != base.snapshot.revision {
-        args.extend(["--revision".to_owned(), revision.to_string()]);
-    }
-    args
-}
-
 impl RestoreCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let ui = &context.ui;
-        ui.survive_closed_stdout();
-        let place = &context.place;
+        context.ui.survive_closed_stdout();
         let target = self.target.target()?;
         match &self.from_file {
-            Some(path) => Box::pin(self.restore_file(path, target, ui, place)).await,
-            None => Box::pin(self.restore_backup(target, ui, place)).await,
+            Some(path) => Box::pin(self.restore_file(path, target, context)).await,
+            None => Box::pin(self.restore_backup(target, context)).await,
         }
     }
 
     /// Writes the data directory. `seed` yields the default cluster token, and must be the same for every member that
-    /// restores this state. `source` holds the arguments that select the state, for the other members' commands.
+    /// restores this state. `source` selects the state in the other members' commands.
     async fn write(
         &self,
         (restoration, state): (Restoration, &Materialized),
         target: &mut Target,
-        (seed, source): (&str, &[String]),
-        ui: &Ui,
-        place: &Place,
+        (seed, source): (&str, &Call),
+        context: &Context,
     ) -> Result<Restored> {
+        let Context { ui, place, .. } = context;
         let token = self.target.initial_cluster_token.clone().unwrap_or_else(|| token_for(seed));
         target.token = bind_to_state(&token, &state.content, target.bump_revision);
         let member = restoration.finish(state.verified(), target).await?;
@@ -259,13 +245,7 @@ impl RestoreCommand {
         Ok(Some(spool))
     }
 
-    async fn restore_file(
-        &self,
-        path: &Path,
-        mut target: Target,
-        ui: &Ui,
-        place: &Place,
-    ) -> Result<()> {
+    async fn restore_file(&self, path: &Path, mut target: Target, context: &Context) -> Result<()> {
         let restoration = Restoration::begin(&target).await?;
         // Only its content shows how large the database is, and whether it will be rewritten.
         let database = path.metadata().map_or(0, |file| file.len());
@@ -277,39 +257,38 @@ impl RestoreCommand {
         target.bump_revision = self.target.bump_or(default_bump(None, 0, state.content.revision));
         let path = &state.base.source.endpoint;
         // The file's name and date may differ from host to host, so only its content seeds the IDs.
-        let (seed, source) = (&state.content.database_sha256, ["--from-file".into(), path.clone()]);
+        let seed = &state.content.database_sha256;
+        let source = Call::new(COMMAND).with_value(Flag::FromFile, path);
         let restored =
-            self.write((restoration, &state), &mut target, (seed, &source), ui, place).await?;
+            self.write((restoration, &state), &mut target, (seed, &source), context).await?;
         let restored = Restored { backup: path.clone(), ..restored };
-        match ui.format() {
-            Output::Json => ui.json(&restored),
-            Output::Table => print_restored(ui, &restored, &state, &target, true, place),
-        }
+        print_restored(&restored, &state, &target, true, context);
         Ok(())
     }
 
-    async fn restore_backup(&self, mut target: Target, ui: &Ui, place: &Place) -> Result<()> {
+    async fn restore_backup(mut self, mut target: Target, context: &Context) -> Result<()> {
         let store = required_store(&self.store).await?;
-        let (catalogue, keys) =
-            (Catalogue::read_expecting_backups(store.as_ref()).await?, self.store.keys()?);
+        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
+        let keys = self.store.keys()?;
+        self.state.select_cluster(&catalogue, &context.connection).await;
         let sizes = self.state.plan(&catalogue)?.sizes();
         let restoration = Restoration::begin(&target).await?;
         let spool = self.spool(sizes, &target.data_dir)?;
         let scratch = spool.as_ref().map_or(restoration.scratch_dir(), |it| it.path().to_owned());
         let into = (&*scratch, Purpose::DataDir);
         let state =
-            self.state.materialize(ui, store.as_ref(), &catalogue, &keys, into, place).await?;
-        let (base, revision) = (&state.base, state.content.revision);
-        let source = source_arguments(base, revision);
-        target.bump_revision = self.target.bump_or(self.shared_bump(&catalogue, &state, &target)?);
-        let restored = self
-            .write((restoration, &state), &mut target, (base.id.as_str(), &source), ui, place)
-            .await?;
-        record_restore(store.as_ref(), &catalogue, &state, &target, &restored.member).await;
-        match ui.format() {
-            Output::Json => ui.json(&restored),
-            Output::Table => print_restored(ui, &restored, &state, &target, false, place),
+            self.state.materialize(store.as_ref(), &catalogue, &keys, into, context).await?;
+        let base = &state.base;
+        let mut source = Call::new(COMMAND).with(base.id.as_str());
+        if state.content.revision != base.snapshot.revision {
+            source = source.with_value(Flag::Revision, state.content.revision);
         }
+        target.bump_revision = self.target.bump_or(self.shared_bump(&catalogue, &state, &target)?);
+        let seed = base.id.as_str();
+        let restored =
+            self.write((restoration, &state), &mut target, (seed, &source), context).await?;
+        record_restore(store.as_ref(), &catalogue, &state, &target, &restored.member).await;
+        print_restored(&restored, &state, &target, false, context);
         Ok(())
     }
 
@@ -391,18 +370,20 @@ async fn record_restore(
 }
 
 fn print_restored(
-    ui: &Ui,
     restored: &Restored,
     state: &Materialized,
     target: &Target,
     is_file: bool,
-    place: &Place,
+    context: &Context,
 ) {
+    let Context { ui, place, .. } = context;
+    if ui.is_json() {
+        return ui.json(restored);
+    }
     let manifest = &state.base;
-    let (kind, timeline) = match is_file {
-        true => ("file", String::new()),
-        false => ("backup", format!(" of timeline {}", restored.timeline)),
-    };
+    let kind = if is_file { "file" } else { "backup" };
+    let timeline =
+        if is_file { String::new() } else { format!(" of timeline {}", restored.timeline) };
     let deltas = print::and_deltas(state.content.revision, manifest.snapshot.revision);
     ui.print(format!(
         "{kind} {}{deltas} restored into {}",

@@ -15,10 +15,12 @@ use quorate_backup::resolve::{
 };
 use quorate_backup::store::SnapshotStore;
 use quorate_cluster::backups::StateChoice;
-use quorate_context::Ui;
+use quorate_context::connection::Connection;
+use quorate_context::{Context, Ui};
 
 use super::flags::OptionalStoreFlags;
 use super::print;
+use super::scope::NamedCluster;
 
 #[derive(Args, Debug)]
 pub struct StateFlags {
@@ -56,6 +58,13 @@ impl StateFlags {
         }
     }
 
+    /// Fills in `--cluster-id` from the cluster that is named.
+    pub async fn select_cluster(&mut self, catalogue: &Catalogue, connection: &Connection) {
+        let given = self.cluster_id.as_deref();
+        self.cluster_id =
+            NamedCluster::Preferred.scope(given, self.id.as_ref(), catalogue, connection).await;
+    }
+
     /// Whether the flags select the same state whenever they are used.
     pub fn is_exact(&self) -> bool {
         self.revision.is_some() || matches!(self.id, Some(BackupSelector::Id(_)))
@@ -85,13 +94,13 @@ impl StateFlags {
     /// Like [`Self::build`]. After an objection, it asks on a terminal, and fails otherwise.
     pub async fn materialize(
         &self,
-        ui: &Ui,
         store: &dyn SnapshotStore,
         catalogue: &Catalogue,
         keys: &Keys,
         target: (&Path, Purpose),
-        place: &Place,
+        context: &Context,
     ) -> Result<Materialized> {
+        let Context { ui, place, .. } = context;
         let (state, objection) = self.build(store, catalogue, keys, target).await?;
         if let Some(objection) = objection {
             ask_to_overrule(ui, objection, &state, place)?;

@@ -3,7 +3,6 @@
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_advice::Place;
 use quorate_advice::text::{ago, short_duration};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
@@ -78,11 +77,10 @@ struct LastBackup {
 }
 
 impl StatusCommand {
-    pub async fn run(mut self, context: &Context) -> Result<()> {
-        let Context { ui, place, connection, .. } = context;
-        self.flags.select_named_cluster(connection).await?;
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let ui = &context.ui;
         let mut report = Report { store: self.flags.store.describe(), ..Report::default() };
-        let verdict = self.fill(&mut report, place).await;
+        let verdict = self.fill(&mut report, context).await;
         report.healthy = verdict.is_ok();
         if report.problems.is_empty() {
             report.problems.extend(verdict.as_ref().err().map(ToString::to_string));
@@ -94,9 +92,9 @@ impl StatusCommand {
         verdict
     }
 
-    async fn fill(&self, report: &mut Report, place: &Place) -> Result<()> {
+    async fn fill(&self, report: &mut Report, context: &Context) -> Result<()> {
         let Assessment { catalogue, health, offer, agent, warning } =
-            self.flags.assess(place).await?;
+            self.flags.assess(&context.connection, &context.place).await?;
         let (newest, timeline) = (&health.newest, health.newest.cluster_id.as_str());
         report.problems = health.problems.iter().map(|(_, problem)| problem.to_string()).collect();
         report.timeline = Some(selector(timeline));

@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::flags::OptionalStoreFlags;
 use super::print;
+use super::scope::NamedCluster;
 use super::selection::required_store;
 
 #[derive(Args, Debug)]
@@ -57,7 +58,7 @@ impl VerifyCommand {
                 ("file", path.display().to_string(), Materialized::from(snapshot))
             }
             None => {
-                let state = Box::pin(self.verify_backup(&spool)).await?;
+                let state = Box::pin(self.verify_backup(&spool, context)).await?;
                 ("backup", state.base.id.to_string(), state)
             }
         };
@@ -85,13 +86,17 @@ impl VerifyCommand {
         Ok(())
     }
 
-    async fn verify_backup(&self, spool: &Spool) -> Result<Materialized> {
+    async fn verify_backup(&self, spool: &Spool, context: &Context) -> Result<Materialized> {
         let store = required_store(&self.store).await?;
         let store = store.as_ref();
         let keys = &self.store.keys()?;
         let catalogue = Catalogue::read_expecting_backups(store).await?;
         let target = &Target::from(self.id.clone().unwrap_or(BackupSelector::Latest));
-        let scope = self.cluster_id.as_deref();
+        let given = self.cluster_id.as_deref();
+        let scope = NamedCluster::Required
+            .scope(given, self.id.as_ref(), &catalogue, &context.connection)
+            .await;
+        let scope = scope.as_deref();
         let base = resolve(&catalogue, scope, target)?.base;
         if let Err(error) = check_stored(store, &base.snapshot).await {
             return quarantine_if_damaged(store, &catalogue, &base, Err(error)).await;

@@ -263,10 +263,14 @@ impl Launcher<'_> {
         if let Some(Login { user, password }) = login {
             config.credentials = Some(Credentials::Password { user, password });
         }
+        let is_protected = profile.is_some_and(|profile| profile.protected);
+        let thresholds = flags.thresholds(profile);
+        let (name, profile) =
+            if connection.is_cluster_of_profile().await { (name, profile) } else { (None, None) };
         let settings = Settings {
             name: name.map(str::to_owned),
             interval: flags.refresh,
-            thresholds: flags.thresholds(profile),
+            thresholds,
             hide: file.hide.clone(),
             encryption: EncryptionConfig::load(flags.encryption_config.as_deref())?,
             backup: profile.map_or_else(Vec::new, |profile| profile.backup.clone()),
@@ -275,7 +279,7 @@ impl Launcher<'_> {
                 let named = profile.backup_status.as_deref().map(BackupSource::named);
                 named.or(store.map(BackupSource::Store))
             }),
-            is_protected: profile.is_some_and(|profile| profile.protected),
+            is_protected,
             has_profiles: !file.profiles.is_empty(),
             zone: TimeZone::system(),
             place: self.context.place.clone(),

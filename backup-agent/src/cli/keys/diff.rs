@@ -16,6 +16,7 @@ use super::argument::KeyArgument;
 use super::display::{self, JsonList, entry_json, with_key};
 use super::source::{Point, Source, SourceFlags};
 use super::value::{Content, Shown, ValueFlags};
+use crate::cli::scope::NamedCluster;
 use crate::cli::selection::parse_time;
 
 /// Unchanged lines shown around a changed one.
@@ -111,8 +112,9 @@ impl Side {
 }
 
 impl DiffCommand {
-    pub async fn run(self, context: &Context) -> Result<()> {
+    pub async fn run(mut self, context: &Context) -> Result<()> {
         let ui = &context.ui;
+        self.source.named = NamedCluster::Preferred;
         let (selection, flags) = (self.keys.selection()?, &self.source);
         let from = flags.open(&flags.point, &selection, context).await?;
         let old = from.entries(&selection).await?;

@@ -28,6 +28,7 @@ use super::restore_report::{
 use super::source::{Point, Source, SourceFlags};
 use super::undo::{Keys, undo_file_name};
 use crate::cli::plugin::Plugin;
+use crate::cli::scope::NamedCluster;
 
 /// The arguments that describe a new restore, and so conflict with `--resume` and `--undo`.
 const NEW_RESTORE: [&str; 9] = [
@@ -122,6 +123,8 @@ impl RestoreKeysCommand {
     pub async fn run(mut self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();
+        self.source.named =
+            if self.allow_other_cluster { NamedCluster::Ignored } else { NamedCluster::Preferred };
         let is_new = self.resume.is_none() && self.undo.is_none();
         if self.source.point.from_file.as_deref().is_some_and(is_saved_deletion) {
             // The file has exactly what one deletion removed, so all of it comes back by default.

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_advice::Place;
 use quorate_advice::progress::Progress;
 use quorate_backup::backup::import::unpack;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
@@ -29,6 +28,7 @@ use serde::Serialize;
 
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::print;
+use crate::cli::scope::NamedCluster;
 use crate::cli::selection::{parse_time, required_store};
 
 #[derive(Args, Debug)]
@@ -43,6 +43,8 @@ pub struct SourceFlags {
     pub spool_dir: PathBuf,
     #[command(flatten)]
     pub store: OptionalStoreFlags,
+    #[arg(skip)]
+    pub named: NamedCluster,
 }
 
 /// With nothing set, this is the newest state in the store.
@@ -288,7 +290,7 @@ impl SourceFlags {
                 let cluster_id = Some(view.cluster_id());
                 Source { cluster_id, ..Source::new(View::Live(view), None) }
             }
-            None => Box::pin(self.open_store(point, selection, reach, &context.place)).await?,
+            None => Box::pin(self.open_store(point, selection, reach, context)).await?,
         };
         source.encryption = encryption;
         source.opened = point.clone();
@@ -315,7 +317,7 @@ impl SourceFlags {
         point: &Point,
         selection: &Selection,
         reach: Reach<'_>,
-        place: &Place,
+        context: &Context,
     ) -> Result<Source> {
         let store = self.store.open().await?.ok_or_else(|| {
             BackupError::configuration(
@@ -324,6 +326,9 @@ impl SourceFlags {
             )
         })?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
+        let (given, backup) = (point.cluster_id.as_deref(), point.from_backup.as_ref());
+        let cluster_id = self.named.scope(given, backup, &catalogue, &context.connection).await;
+        let point = &Point { cluster_id, ..point.clone() };
         let spool = self.spool()?;
         let request = Request {
             store: store.as_ref(),
@@ -355,7 +360,11 @@ impl SourceFlags {
             backup: Some(viewed.base.id.clone()),
             as_of: Some(viewed.as_of),
             path: None,
-            warnings: viewed.warnings.iter().map(|warning| warning.render(place)).collect(),
+            warnings: viewed
+                .warnings
+                .iter()
+                .map(|warning| warning.render(&context.place))
+                .collect(),
         };
         Ok(Source {
             facts,

@@ -14,6 +14,7 @@ use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
 use super::states::Occasion;
 use super::terminal::typed_flag;
 use crate::cli::keys::{Point, SourceFlags, bring_back};
+use crate::cli::scope::NamedCluster;
 
 enum Purpose<'a> {
     Quit,
@@ -109,8 +110,13 @@ impl Dialogue<'_> {
             place.flags.cluster.push(typed_flag(Flag::Endpoints, pod.client_url()));
         }
         let store = store.ok_or_else(RecoveryError::no_store)?;
-        let source =
-            SourceFlags { encryption_config: None, point: point(options), spool_dir, store };
+        let source = SourceFlags {
+            encryption_config: None,
+            point: point(options),
+            spool_dir,
+            store,
+            named: NamedCluster::Preferred,
+        };
         let context = Context { ui: self.terminal.ui.clone(), place, connection, session: None };
         bring_back(prefix, includes_changed, source, &context).await?;
         Ok(Reply::Done(Task::Nothing(String::new())))

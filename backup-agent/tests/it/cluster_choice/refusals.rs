@@ -1,7 +1,7 @@
 //! Where a command could mean two clusters, or would mix one cluster with the store of another.
 
 use super::site::Source::{
-    BackupVariable, ConfigFile, DefaultEndpoint, EtcdctlVariable, Member, Service,
+    BackupVariable, ConfigFile, DefaultEndpoint, EtcdctlVariable, Member, Profile, Service,
 };
 use super::site::Which::{Other, Wanted};
 use super::site::{SNAPSHOT, Site};
@@ -112,6 +112,37 @@ fn a_verdict_is_about_the_backups_of_the_named_cluster() {
         site.run(&format!("{command} --endpoints {}", site.wanted.url())).ok();
         site.run(&format!("{command} --endpoints {}", site.other.url())).fails(4);
     }
+}
+
+#[test]
+fn a_named_cluster_is_the_default_of_cluster_id() {
+    let mut site = Site::new(&[]).with_own_store();
+    let wanted = format!("--endpoints {}", site.wanted.url());
+    let other = format!("--endpoints {}", site.other.url());
+    site.run(&format!("backup now {wanted}")).ok();
+    for line in ["history /who/", "backup keys", "backup verify latest"] {
+        site.assert_refuses(&format!("{line} {other}"), "no backups of cluster");
+    }
+    let copy = format!("restore-keys /who/ --from-backup latest --dry-run {other}");
+    site.assert_refuses(&copy, "add --allow-other-cluster");
+    site.run(&format!("{copy} --allow-other-cluster")).ok();
+
+    site.run(&format!("backup now {other}")).ok();
+    site.assert_refuses("history /who/", "backups of 2 clusters");
+    site.run(&format!("history /who/ {wanted}")).ok();
+    site.assert_uses_wanted(&format!("backup keys --endpoints {}", site.wanted.second_url));
+    site.run(&format!("backup check {wanted}")).ok();
+    site.wanted.member.kill();
+    site.assert_uses_wanted(&format!("backup keys {wanted}"));
+}
+
+#[test]
+fn a_profiles_name_is_only_for_its_cluster() {
+    let site = Site::new(&[(Profile, Wanted)]);
+    let check = |url: &str| site.run(&format!("--check --endpoints {url}")).stdout;
+    assert!(check(&site.wanted.second_url).contains("named:"));
+    let other = check(site.other.url());
+    assert!(other.contains("1 of 1 alive") && !other.contains("named"), "{other}");
 }
 
 #[test]

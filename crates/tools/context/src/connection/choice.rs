@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_cluster::connection::includes;
 use tokio::sync::OnceCell;
 
 use super::chosen::{Chosen, Intent, at_default, detect, resolve};
 use super::error::{ConnectionError, Result};
 use super::flags::{ConnectionFlags, Secret};
-use super::identity::cluster_id;
+use super::identity::reaches;
 use super::profile::{Profile, ProfileError};
 use super::sources::{Origin, Purpose, Service, Sources};
 use super::target::Target;
@@ -94,15 +95,28 @@ impl Connection {
         settings.map(with_source).collect()
     }
 
-    /// The ID of the cluster that a flag or a profile names, for a command that otherwise only reads a store.
-    pub async fn id_if_typed(&self) -> Result<Option<u64>> {
-        if !self.sources.origin().is_typed() {
-            return Ok(None);
+    /// The cluster that the user has named, for a command that otherwise only reads a store.
+    pub async fn named(&self) -> Option<Chosen> {
+        if self.sources.origin() == Origin::Host {
+            return None;
         }
-        let named = self.resolve_named().await?;
-        let id = cluster_id(&named.lenient_config()).await;
-        id.map(Some)
-            .map_err(|cause| ConnectionError::Unidentified { endpoints: named.describe(), cause })
+        self.resolve_named().await.ok()
+    }
+
+    /// False if flags replace the profile's endpoints, unless they are shown to lead to the same cluster.
+    pub async fn is_cluster_of_profile(&self) -> bool {
+        let Some(profile) = &self.sources.profile else { return false };
+        if self.sources.origin() == Origin::Profile || profile.endpoints.is_empty() {
+            return true;
+        }
+        let Some(named) = self.named().await else { return false };
+        if named.endpoints.iter().all(|url| includes(&profile.endpoints, url)) {
+            return true;
+        }
+        let Ok(id) = named.cluster_id().await else { return false };
+        let own = resolve(Origin::Profile, profile.connection().or(self.flags())).await;
+        let Ok(own) = own else { return false };
+        reaches(&own.lenient_config(), id).await == Some(true)
     }
 
     pub fn service_in_use(&self) -> Option<&Service> {

@@ -6,7 +6,7 @@ use quorate_cluster::connection::includes;
 use super::discovery::discover;
 use super::error::{ConnectionError, Result};
 use super::flags::{ConnectionFlags, DEFAULT_ENDPOINT};
-use super::identity::are_different;
+use super::identity::{are_different, cluster_id};
 use super::sources::Origin;
 use super::target::{Target, TargetError};
 
@@ -54,13 +54,18 @@ impl Chosen {
         self.config().or_else(|_| anonymous.config()).unwrap_or_default()
     }
 
-    fn overlaps(&self, other: &Self) -> bool {
-        let urls = other.urls();
-        self.urls().iter().any(|url| includes(&urls, url))
+    /// Whether it has one of these addresses.
+    pub fn is_at(&self, urls: &[String]) -> bool {
+        self.urls().iter().any(|url| includes(urls, url))
+    }
+
+    /// Asks the cluster. The error is the last endpoint's.
+    pub async fn cluster_id(&self) -> std::result::Result<u64, String> {
+        cluster_id(&self.lenient_config()).await
     }
 
     pub(super) async fn require_same_as(&self, other: &Self) -> Result<()> {
-        if !self.overlaps(other)
+        if !self.is_at(&other.urls())
             && are_different(&self.lenient_config(), &other.lenient_config()).await
         {
             return Err(ConnectionError::TwoClusters {

@@ -1,7 +1,6 @@
 //! What a named cluster means to `recover` and `rejoin`, which always work on this host's member.
 
 use quorate_client::Config;
-use quorate_cluster::connection::includes;
 
 use super::choice::Connection;
 use super::chosen::{at_default, resolve};
@@ -24,17 +23,15 @@ impl Connection {
             Err(error) if origin.is_typed() => return Err(error),
             Err(_) => return Ok(()),
         };
-        let local = members_urls().await.concat();
-        if named.urls().iter().any(|url| includes(&local, url)) {
+        if named.is_at(&members_urls().await.concat()) {
             return Ok(());
         }
         let own = match Target::local().await {
             Ok(target) => at_default(ConnectionFlags::default(), target).lenient_config(),
             Err(_) => Config::new([""; 0]),
         };
-        let named_config = named.lenient_config();
         // In an outage nothing responds, and a variable of the shell must not stand in the way.
-        let ids = tokio::try_join!(cluster_id(&named_config), cluster_id(&own));
+        let ids = tokio::try_join!(named.cluster_id(), cluster_id(&own));
         let is_other = ids.map_or(origin.is_typed(), |(named, own)| named != own);
         if is_other {
             Err(ConnectionError::NotThisHost { named: named.describe() })

@@ -6,7 +6,7 @@ use quorate_cluster::connection::includes;
 use super::choice::Connection;
 use super::chosen::{Chosen, Intent, detect, resolve};
 use super::error::{ConnectionError, Result};
-use super::identity::{cluster_id, reaches};
+use super::identity::reaches;
 use super::sources::{Origin, Service};
 use super::target::members_urls;
 
@@ -37,7 +37,7 @@ impl Connection {
             return Ok(());
         }
         let own = saved.map(|saved| saved.lenient_config()).unwrap_or(Config::new([""; 0]));
-        let id = match cluster_id(&named.lenient_config()).await {
+        let id = match named.cluster_id().await {
             Ok(id) => id,
             // In an outage, the store is needed most, and nothing can be mixed up with a cluster that is never reached.
             Err(cause) => {
@@ -93,7 +93,7 @@ async fn is_within(named: &Chosen, service: &Chosen) -> bool {
         return true;
     }
     for urls in members_urls().await {
-        if urls.iter().any(|url| includes(&service.urls(), url)) {
+        if service.is_at(&urls) {
             known.extend(urls);
         }
     }

@@ -1,0 +1,81 @@
+//! Whose backups a command reads: those of `--cluster-id`, or else those of the cluster that the user has named.
+
+use quorate_backup::catalogue::succession::{has_only_neighbours, live_clusters, relatives};
+use quorate_backup::catalogue::{BackupSelector, Catalogue};
+use quorate_backup::format::import_facts::is_imported;
+use quorate_backup::format::timeline_name::cluster_of;
+use quorate_context::connection::Connection;
+
+/// What a named cluster means to a command that reads a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NamedCluster {
+    /// The result would be taken for that cluster's, so another's backups are never read.
+    #[default]
+    Required,
+    /// The command may take data to another cluster, or compares the two itself. It only warns of another's backups.
+    Preferred,
+    Ignored,
+}
+
+impl NamedCluster {
+    /// The value of `--cluster-id`. `None` leaves the choice to the store, which needs a single live cluster for that.
+    pub async fn scope(
+        self,
+        cluster_id: Option<&str>,
+        backup: Option<&BackupSelector>,
+        catalogue: &Catalogue,
+        connection: &Connection,
+    ) -> Option<String> {
+        // A backup's ID says whose it is.
+        let is_chosen = cluster_id.is_some() || matches!(backup, Some(BackupSelector::Id(_)));
+        if is_chosen || self == Self::Ignored {
+            return cluster_id.map(str::to_owned);
+        }
+        let live = live_clusters(catalogue);
+        // Imported files do not record their cluster.
+        if live.iter().all(|timeline| is_imported(timeline)) {
+            return None;
+        }
+        let named = connection.named().await?;
+        let has_its_address = |timeline: &str| {
+            let mut members = catalogue.newest_of(timeline).into_iter().flat_map(|it| &it.members);
+            members.any(|member| named.is_at(&member.client_urls))
+        };
+        if let [only] = live[..]
+            && (connection.service_in_use().is_some() || has_its_address(only))
+        {
+            return None;
+        }
+
+        // A cluster that is down is known only by its addresses. A recovered one has a new ID, which the store may relate to
+        // the old one.
+        let id = named.cluster_id().await.ok().map(|id| format!("{id:x}"));
+        let family = id.as_deref().map(|id| relatives(catalogue, id)).unwrap_or_default();
+        let mut own = live.clone();
+        own.retain(|timeline| Some(cluster_of(timeline)) == id.as_deref());
+        if own.is_empty() {
+            own.clone_from(&live);
+            own.retain(|it| family.contains(cluster_of(it)) || has_its_address(it));
+        }
+        match own[..] {
+            [] => self.without_backups(&named.describe(), id),
+            // If two share an address, one may have come back without its data, and the operator has to choose.
+            [only] if live.len() > 1 && has_only_neighbours(catalogue, cluster_of(only)) => {
+                Some(cluster_of(only).to_owned())
+            }
+            _ => None,
+        }
+    }
+
+    /// `id` is `None` if the cluster at `endpoints` is down, which is when the store is needed most.
+    fn without_backups(self, endpoints: &str, id: Option<String>) -> Option<String> {
+        let Some(id) = id else {
+            tracing::warn!("{endpoints} does not respond, so the backups may be another cluster's");
+            return None;
+        };
+        tracing::warn!(
+            "the store's backups are of another cluster than {endpoints}. --cluster-id selects them"
+        );
+        if self == Self::Required { Some(id) } else { None }
+    }
+}
