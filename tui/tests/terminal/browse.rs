@@ -4,16 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{Client, Config};
-use tempfile::TempDir;
-use testbed::temporary::{Cluster, Setup};
-use testbed::{Version, reference};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
-use crate::start_in;
+use crate::scene::{Scene, behind_proxy, client, put};
 use crate::tmux::Terminal;
 
 const MB: usize = 1_000_000;
@@ -29,14 +26,12 @@ struct Traffic {
 }
 
 struct Fixture {
-    terminal: Terminal,
+    scene: Scene,
     /// Bypasses the proxy.
     client: Client,
     traffic: Arc<Traffic>,
     url: String,
     runtime: Runtime,
-    cluster: Cluster,
-    home: TempDir,
 }
 
 impl Fixture {
@@ -44,33 +39,22 @@ impl Fixture {
         let runtime = Runtime::new().expect("a runtime");
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("a port"));
-        let server = reference(Version::V3_7_4, "etcd");
-        let setup = Setup { server, n_members: 1, flags: Vec::new() };
-        let mut cluster = Cluster::lay_out(&setup, |_, _| url.clone());
-        cluster.restart(0);
+        let cluster = behind_proxy(&url);
         let traffic = Arc::new(Traffic::default());
         runtime.spawn(proxy(listener, cluster.endpoint(0), traffic.clone()));
-        let client = runtime.block_on(Client::connect(Config::new(cluster.endpoints())));
-        let client = client.expect("a client");
-        let home = tempfile::tempdir().expect("a directory");
-        Self { terminal: Terminal::open(160, 45), client, traffic, url, runtime, cluster, home }
+        let client = client(&runtime, &cluster);
+        Self { scene: Scene::new(cluster, 160, 45), client, traffic, url, runtime }
     }
 
     fn open(&self, arguments: &str) -> &Terminal {
-        start_in(
-            &self.terminal,
-            self.home.path(),
-            &format!("--endpoints {} {arguments}", self.url),
-        );
-        self.terminal.wait_for("1 of 1 alive");
-        self.terminal.type_line(&format!(":keys {PREFIX}/"));
-        &self.terminal
+        self.scene.start(&format!("--endpoints {} {arguments}", self.url));
+        self.scene.wait_for("1 of 1 alive");
+        self.scene.type_line(&format!(":keys {PREFIX}/"));
+        &self.scene
     }
 
     fn put(&self, name: &str, value: &str) {
-        let key = format!("{PREFIX}/{name}").into();
-        let request = pb::PutRequest { key, value: value.to_owned().into(), ..Default::default() };
-        self.runtime.block_on(self.client.kv().put(request)).expect("a put");
+        self.runtime.block_on(put(&self.client, format!("{PREFIX}/{name}"), value));
     }
 
     /// Since the last call.
@@ -116,8 +100,7 @@ fn holding_down_reads_only_the_value_where_it_stops() {
     let terminal = fixture.open("");
     terminal.wait_for("in the first 6 of 60 keys");
     assert!(fixture.megabytes_sent() <= 8);
-    terminal.press("Enter");
-    terminal.wait_for("   19   ");
+    terminal.press_for("Enter", "   19   ");
     // A busy host delays key presses, and the dashboard rightly reads a value in such a pause.
     let mut n_pauses = 0;
     for _ in 0..N_KEYS {
@@ -141,8 +124,7 @@ fn rows_follow_the_cluster_and_cost_nothing_while_it_is_quiet() {
     fixture.put("dir/a", "12345");
     fixture.put("limit", "second-value");
     terminal.wait_for_all(&["second-value", "dir/", "2 keys"]);
-    terminal.press("Up");
-    terminal.wait_for("19 B in 1 key");
+    terminal.press_for("Up", "19 B in 1 key");
     // Eight polls in a row.
     let requests = &fixture.traffic.requests;
     testbed::wait::block_until("no more requests", testbed::wait::Polling::secs(30), || {
@@ -160,37 +142,31 @@ fn a_search_includes_values_but_no_secrets() {
     fixture.put("plain", "other");
     fixture.put("secret", r#"{"apiVersion":"v1","kind":"Secret","data":{"a":"needle"}}"#);
     fixture.put("tokens/a", "needle");
-    let home = fixture.home.path();
-    std::fs::write(home.join("config"), format!("hide: [{PREFIX}/tokens/]")).expect("a file");
+    let scene = &fixture.scene;
+    scene.write("config", format!("hide: [{PREFIX}/tokens/]"));
     let search = |terminal: &Terminal| {
         terminal.wait_for("5 keys");
         terminal.type_line("/needle");
         terminal.wait_for_all(&["1 found among 5 keys", "V values"]);
         terminal.press("V");
         terminal.wait_for_all(&["2 found among 5", "2 hidden", "postgres://Needle.internal"]);
-        terminal.press("V");
-        terminal.wait_for("1 found among 5 keys");
-        terminal.press("q");
-        terminal.wait_for("ended-with=0");
+        terminal.press_for("V", "1 found among 5 keys");
+        terminal.press_for("q", "ended-with=0");
     };
     search(fixture.open("--config config --record recording.gz"));
-    let recording =
-        std::process::Command::new("gzip").arg("-dc").arg(home.join("recording.gz")).output();
-    let recording = String::from_utf8(recording.expect("gzip runs").stdout).expect("JSON");
+    let gzip =
+        std::process::Command::new("gzip").arg("-dc").arg(scene.path("recording.gz")).output();
+    let recording = String::from_utf8(gzip.expect("gzip runs").stdout).expect("JSON");
     assert!(recording.contains("\"Search\"") && !recording.contains("SearchValues"));
 
-    let saved = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"))
-        .args(["--endpoints", &fixture.cluster.endpoint(0), "snapshot", "save"])
-        .arg(home.join("snapshot.db"))
-        .output();
-    assert!(saved.expect("etcdctl runs").status.success());
-    let terminal = &fixture.terminal;
+    let saved = scene.etcdctl(&format!("snapshot save {}", scene.path("snapshot.db").display()));
+    assert!(saved.contains("Snapshot saved"), "{saved}");
     let program = testbed::programs::quorate().display();
-    terminal.type_line(&format!(
+    scene.type_line(&format!(
         "clear; {program} --config config --open snapshot.db; echo ended-with=$?"
     ));
-    terminal.wait_for_all(&["SPACE /browsed/", " B in 5 keys"]);
-    search(terminal);
+    scene.wait_for_all(&["SPACE /browsed/", " B in 5 keys"]);
+    search(scene);
 }
 
 /// etcd 3.7 lists keys without their leases.

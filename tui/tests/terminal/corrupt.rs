@@ -6,7 +6,7 @@ use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, reference};
 
 use crate::actions::{open, quit, type_the_name, wait_for_end};
-use crate::keys::etcdctl;
+use crate::scene::etcdctl;
 
 const INTACT_VALUE: &str = "a-sound-value-that-is-nowhere-else";
 
@@ -30,12 +30,8 @@ fn corrupt_alarm_recovery() {
     let server = reference(Version::V3_7_4, "etcd");
     let flags = vec!["--corrupt-check-time=1s".to_owned()];
     let mut cluster = Cluster::start_as(Setup { server: server.clone(), n_members: 3, flags });
-    let put = |key: &str, value: &str| {
-        let mut command = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"));
-        let command = command.args(["--endpoints", &cluster.endpoint(0), "put", key, value]);
-        command.output().expect("etcdctl runs").status.success()
-    };
-    assert!(put("marked", INTACT_VALUE));
+    let put = |cluster: &Cluster, key, value| etcdctl(&cluster.endpoint(0), &["put", key, value]);
+    assert_eq!(put(&cluster, "marked", INTACT_VALUE), "OK\n");
     // The write does not wait for n3. A linearizable read on n3 does.
     let value_on_n3 = etcdctl(&cluster.endpoint(2), &["get", "--print-value-only", "marked"]);
     assert_eq!(value_on_n3.trim(), INTACT_VALUE);
@@ -46,10 +42,8 @@ fn corrupt_alarm_recovery() {
     let terminal = open(&cluster, home.path());
     // The alarm can arrive before the member list, without which the repair is not offered.
     terminal.wait_for_all(&["CORRUPT", " of 3 alive"]);
-    terminal.press("8");
-    terminal.wait_for("› alarms");
-    terminal.press("Enter");
-    terminal.wait_for("Plan: replace corrupt member n3");
+    terminal.press_for("8", "› alarms");
+    terminal.press_for("Enter", "Plan: replace corrupt member n3");
     type_the_name(&terminal);
     terminal.wait_for("needs you");
     terminal.press("c");
@@ -65,10 +59,7 @@ fn corrupt_alarm_recovery() {
     cluster.join(&server, "n3", &peer, &initial);
     wait_for_end(&terminal);
     terminal.wait_for("and disarm the alarm: done");
-    terminal.press("Escape");
-    terminal.wait_for("no active alarms");
-    let mut command = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"));
-    let command = command.args(["--endpoints", &cluster.endpoint(0), "put", "after", "works"]);
-    assert!(command.output().expect("etcdctl runs").status.success(), "writes are still rejected");
+    terminal.press_for("Escape", "no active alarms");
+    assert_eq!(put(&cluster, "after", "works"), "OK\n", "writes are still rejected");
     quit(&terminal);
 }

@@ -3,13 +3,13 @@
 
 use anyhow::{Context, Result};
 use testbed::hosts::{Lab, Layout, Plan};
+use testbed::temporary::Cluster;
 use testbed::{Version, reference, wait_for};
 
 use crate::actions::{confirm, type_the_name, wait_for_end};
-use crate::keys::etcdctl;
-use crate::start_in;
+use crate::scene::Scene;
 use crate::tmux::Terminal;
-use crate::transfer::{contents, etcd};
+use crate::transfer::contents;
 
 const KEY: &str = "/app/shop/checkout-limit";
 
@@ -173,25 +173,19 @@ impl Operator {
         let name = screen.split_whitespace().find(|word| word.starts_with("quorate-keys-"));
         let file = self.lab.hosts[0]
             .run(&format!("cat {}", name.context("no file")?.trim_end_matches(',')))?;
-        let other = etcd(&[]);
-        let home = tempfile::tempdir()?;
-        std::fs::write(home.path().join("app.json"), file)?;
-        let first = std::mem::replace(&mut self.terminal, Terminal::open(80, 24));
-        start_in(
-            &self.terminal,
-            home.path(),
-            &format!("--write --endpoints {}", other.endpoint(0)),
-        );
-        self.terminal.wait_for("1 of 1 alive");
+        let mut other = Scene::new(Cluster::start(1), 80, 24);
+        other.write("app.json", file);
+        other.connect("--write");
+        std::mem::swap(&mut self.terminal, &mut other.terminal);
         self.follow("4keys");
         self.follow("a actions");
         self.choose("keys", "import from a file");
         self.terminal.wait_for("type the name of a file");
         self.enter("app.json");
         self.type_the_name();
-        self.terminal = first;
+        std::mem::swap(&mut self.terminal, &mut other.terminal);
         let get = ["get", "--prefix", "/app/", "-w", "json"];
-        let imported = etcdctl(&other.endpoint(0), &get);
+        let imported = other.etcdctl(&get.join(" "));
         assert_eq!(contents(&imported), contents(&self.lab.etcdctl(0, &get)?));
         Ok(())
     }

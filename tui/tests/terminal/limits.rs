@@ -5,32 +5,28 @@ use std::process::Command;
 use testbed::programs;
 use testbed::temporary::Cluster;
 
-use crate::search::peak_memory;
-use crate::start_in;
+use crate::scene::Scene;
 use crate::tmux::Terminal;
-use crate::transfer::{etcd, put_all};
 
 const MEMORY_MAX_KB: u64 = 400_000;
 
 /// The limit on the address space keeps a failing test from exhausting the host.
-fn open(cluster: &Cluster) -> (Terminal, tempfile::TempDir) {
-    let home = tempfile::tempdir().expect("a directory");
-    let terminal = Terminal::open(120, 44);
-    terminal.type_line("ulimit -v 3000000; unset VISUAL; export EDITOR='sed -i 1,2s/0/1/'");
-    start_in(&terminal, home.path(), &format!("--write --endpoints {}", cluster.endpoint(0)));
-    terminal.wait_for_all(&["WRITE", "1 of 1 alive"]);
-    (terminal, home)
+fn open(key: &str, versions: &[&str]) -> Scene {
+    let scene = Scene::new(Cluster::start(1), 120, 44);
+    scene.put_all(versions.iter().map(|value| (key, *value)));
+    scene.type_line("ulimit -v 3000000; unset VISUAL; export EDITOR='sed -i 1,2s/0/1/'");
+    scene.connect("--write");
+    scene.wait_for("WRITE");
+    scene
 }
 
 fn assert_memory_is_bounded(terminal: &Terminal) {
-    let peak = peak_memory(terminal);
-    let peak_kb: u64 = peak.trim_end_matches(" kB").parse().expect("a number");
-    assert!(peak_kb < MEMORY_MAX_KB, "{peak}");
+    let peak = terminal.peak_kib();
+    assert!(peak < MEMORY_MAX_KB, "{peak} KiB");
 }
 
 fn cancel_plan(terminal: &Terminal, line: &str) -> String {
-    terminal.type_line(line);
-    let screen = terminal.wait_for("y confirm");
+    let screen = terminal.enter(line, "y confirm");
     terminal.press("Escape");
     terminal.wait_until("the plan to close", |screen| !screen.contains("Plan:"));
     screen
@@ -38,16 +34,13 @@ fn cancel_plan(terminal: &Terminal, line: &str) -> String {
 
 /// Opens the value and its diff, and plans to change it with `:put` and `:edit`. Returns the plan of `:put`.
 fn view_and_change(value: &str, shown: &str) -> String {
-    let cluster = etcd(&[]);
-    put_all(&cluster, [("/a", value.replacen('0', "2", 1)), ("/a", value.to_owned())]);
-    let (terminal, _home) = open(&cluster);
-    terminal.type_line(":key /a");
-    terminal.wait_for(shown);
-    terminal.press("Tab");
-    terminal.wait_until("the diff", |screen| screen.contains("DIFF") && screen.contains(" - "));
-    cancel_plan(&terminal, ":edit /a");
-    let plan = cancel_plan(&terminal, ":put /a 'a: b: c'");
-    assert_memory_is_bounded(&terminal);
+    let scene = open("/a", &[&value.replacen('0', "2", 1), value]);
+    scene.enter(":key /a", shown);
+    scene.press("Tab");
+    scene.wait_until("the diff", |screen| screen.contains("DIFF") && screen.contains(" - "));
+    cancel_plan(&scene, ":edit /a");
+    let plan = cancel_plan(&scene, ":put /a 'a: b: c'");
+    assert_memory_is_bounded(&scene);
     plan
 }
 
@@ -85,18 +78,15 @@ fn a_definition_with_countless_versions_is_not_converted() {
 #[test]
 #[ignore = "long"]
 fn a_key_with_half_a_million_slashes_is_found_and_measured() {
-    let cluster = etcd(&[]);
-    put_all(&cluster, [(format!("{}needle", "/a".repeat(500_000)), "x")]);
-    let (terminal, _home) = open(&cluster);
-    terminal.press("4");
-    terminal.wait_for("/a/");
-    terminal.type_line("/needle");
-    terminal.wait_for_all(&["1 found among 1 key", "a/aneedle"]);
-    assert_memory_is_bounded(&terminal);
+    let scene = open(&format!("{}needle", "/a".repeat(500_000)), &["x"]);
+    scene.press_for("4", "/a/");
+    scene.type_line("/needle");
+    scene.wait_for_all(&["1 found among 1 key", "a/aneedle"]);
+    assert_memory_is_bounded(&scene);
 
     let mut du = Command::new("sh");
     du.args(["-c", r#"ulimit -v 3000000; "$0" ctl du --depth 1000000 --endpoints "$1" -w json"#]);
-    let usage = testbed::output(du.arg(programs::quorate()).arg(cluster.endpoint(0)));
+    let usage = testbed::output(du.arg(programs::quorate()).arg(scene.cluster.endpoint(0)));
     // The root, and one prefix for each slash in the first 1,024 bytes, except the leading one.
     assert_eq!(usage.expect("du succeeds").matches(r#""children""#).count(), 512);
 }

@@ -1,13 +1,13 @@
 //! The load screen and `--check` under real load.
 
+use std::time::Duration;
+
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, prefix_end};
-use std::time::Duration;
 use testbed::programs;
-use testbed::temporary::{Cluster, Setup};
 
-use crate::tmux::Terminal;
-use crate::{servers, start_in};
+use crate::scene::{Scene, one_member};
+use crate::servers;
 
 /// Stores 24 MB of values, then lists them repeatedly, with a few writes in between.
 async fn list_repeatedly(endpoints: Vec<String>, stored: std::sync::mpsc::SyncSender<()>) {
@@ -38,39 +38,36 @@ async fn list_repeatedly(endpoints: Vec<String>, stored: std::sync::mpsc::SyncSe
 fn large_reads_are_shown() {
     for server in servers() {
         let is_quorate = server == programs::server();
-        let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
+        let scene = Scene::new(one_member(&server), 160, 45);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .expect("a runtime");
         let (stored, is_stored) = std::sync::mpsc::sync_channel(1);
-        runtime.spawn(list_repeatedly(cluster.endpoints(), stored));
+        runtime.spawn(list_repeatedly(scene.cluster.endpoints(), stored));
         is_stored.recv().expect("the data is stored");
-        let (home, terminal) = (tempfile::tempdir().expect("a directory"), Terminal::open(160, 45));
-        let endpoints = format!("--endpoints {}", cluster.endpoint(0));
-        start_in(&terminal, home.path(), &format!("{endpoints} --check"));
-        let screen =
-            terminal.wait_until("the exit code", |screen| screen.contains("\nended-with="));
+        let endpoints = format!("--endpoints {}", scene.cluster.endpoint(0));
+        scene.start(&format!("{endpoints} --check"));
+        let screen = scene.wait_until("the exit code", |screen| screen.contains("\nended-with="));
         assert!(screen.contains("large range reads on n1"), "{screen}");
-        start_in(&terminal, home.path(), &format!("{endpoints} --record load.gz"));
-        terminal.wait_for("? help");
+        scene.start(&format!("{endpoints} --record load.gz"));
+        scene.wait_for("? help");
         let source = if is_quorate { "SLOWEST" } else { "writes only; a sample of" };
         let shows_the_load = |screen: &str| {
             ["large range reads on n1", "/hot/", source].iter().all(|text| screen.contains(text))
         };
-        terminal.press("0");
-        terminal.wait_until("the load", shows_the_load);
+        scene.press("0");
+        scene.wait_until("the load", shows_the_load);
         // The recording must end with a snapshot that is newer than the sample.
-        terminal.wait_until("a later snapshot", |screen| {
+        scene.wait_until("a later snapshot", |screen| {
             is_quorate || (2..60).any(|age| screen.contains(&format!("{age}s ago")))
         });
-        terminal.press("q");
-        terminal.wait_for("ended-with=0");
+        scene.press_for("q", "ended-with=0");
         drop(runtime);
-        start_in(&terminal, home.path(), "--replay load.gz");
-        terminal.wait_for("REPLAY");
-        terminal.press("0");
-        terminal.wait_until("the recorded load", shows_the_load);
+        scene.start("--replay load.gz");
+        scene.wait_for("REPLAY");
+        scene.press("0");
+        scene.wait_until("the recorded load", shows_the_load);
     }
 }

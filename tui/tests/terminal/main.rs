@@ -18,6 +18,7 @@ mod past;
 mod private_files;
 mod recover;
 mod rename;
+mod scene;
 mod screen;
 mod search;
 mod slow_cluster;
@@ -32,6 +33,7 @@ use testbed::programs;
 use testbed::temporary::{Cluster, Setup};
 
 use actions::{confirm, quit, servers, wait_for_end};
+use scene::Scene;
 use screen::leader;
 use tmux::Terminal;
 
@@ -50,27 +52,27 @@ fn start_in(terminal: &Terminal, home: &Path, arguments: &str) {
     ));
 }
 
-fn start(terminal: &Terminal, prefix: &str, cluster: &Cluster) {
+/// Like [`Scene::connect`], with variables, and without waiting.
+fn start(scene: &Scene, prefix: &str) {
     let program = programs::quorate().display();
-    let endpoints = cluster.endpoints().join(",");
+    let endpoints = scene.cluster.endpoints().join(",");
     let bin = programs::dir().display();
     let command = format!(
         "{prefix} {program} --refresh 250ms --timeout {}s --endpoints {endpoints}",
         REQUEST_TIMEOUT.as_secs()
     );
-    terminal.type_line(&format!("clear; export PATH={bin}:$PATH; {command}; echo ended-with=$?"));
+    scene.type_line(&format!("clear; export PATH={bin}:$PATH; {command}; echo ended-with=$?"));
 }
 
 /// End to end: view the cluster, lose a member, open the help, resize and quit.
 #[test]
 #[ignore = "long"]
 fn member_failure_is_shown_live() {
-    let mut cluster = Cluster::start(3);
-    let terminal = Terminal::open(80, 24);
-    let settings = terminal.line_settings();
-    start(&terminal, "", &cluster);
-    terminal.wait_for("3 of 3 alive, can lose 1");
-    terminal.wait_for_all(&[
+    let mut scene = Scene::new(Cluster::start(3), 80, 24);
+    let settings = scene.line_settings();
+    scene.connect("");
+    scene.wait_for("3 of 3 alive, can lose 1");
+    scene.wait_for_all(&[
         "healthy",
         "members",
         "n1",
@@ -82,23 +84,20 @@ fn member_failure_is_shown_live() {
         "read-only",
         "? help",
     ]);
-    cluster.kill(2);
-    terminal.wait_for("2 of 3 alive, can lose 0");
-    terminal.wait_for("n3 is dead");
-    terminal.press("?");
-    terminal.wait_for("help: members");
-    terminal.press("Escape");
-    terminal.resize(40, 10);
-    terminal.wait_for("60x14 needed");
-    terminal.resize(140, 40);
-    terminal.wait_for("commit p99");
-    cluster.restart(2);
-    terminal.wait_for("3 of 3 alive, can lose 1");
-    terminal.press("9");
-    terminal.wait_for("n3 is dead");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
-    terminal.assert_clean(&settings);
+    scene.cluster.kill(2);
+    scene.wait_for("2 of 3 alive, can lose 0");
+    scene.wait_for("n3 is dead");
+    scene.press_for("?", "help: members");
+    scene.press("Escape");
+    scene.resize(40, 10);
+    scene.wait_for("60x14 needed");
+    scene.resize(140, 40);
+    scene.wait_for("commit p99");
+    scene.cluster.restart(2);
+    scene.wait_for("3 of 3 alive, can lose 1");
+    scene.press_for("9", "n3 is dead");
+    scene.press_for("q", "ended-with=0");
+    scene.assert_clean(&settings);
 }
 
 /// A plan cannot be confirmed in read-only mode. In write mode `y` moves the leader, and the audit log records it.
@@ -106,31 +105,27 @@ fn member_failure_is_shown_live() {
 #[ignore = "long"]
 fn the_leader_is_moved() {
     for server in servers() {
-        move_the_leader(&Cluster::start_as(Setup { server, n_members: 3, flags: vec![] }));
+        move_the_leader(Cluster::start_as(Setup { server, n_members: 3, flags: vec![] }));
     }
 }
 
-fn move_the_leader(cluster: &Cluster) {
-    let home = tempfile::tempdir().expect("a directory");
-    let terminal = Terminal::open(120, 40);
-    start_in(&terminal, home.path(), &format!("--endpoints {}", cluster.endpoints().join(",")));
-    terminal.wait_for("3 of 3 alive");
-    let screen = terminal.wait_until("a leader", |screen| leader(screen).is_some());
+fn move_the_leader(cluster: Cluster) {
+    let scene = Scene::new(cluster, 120, 40);
+    scene.connect("");
+    let screen = scene.wait_until("a leader", |screen| leader(screen).is_some());
     let old = leader(&screen).expect("the screen shows a leader");
     let other = old % 3 + 1;
-    terminal.type_line(&format!(":move-leader n{other}"));
-    terminal.wait_for("Plan: ");
-    terminal.wait_for("read-only: type :write to enable actions");
-    terminal.press("y");
-    terminal.press("Escape");
-    terminal.type_line(":write");
-    terminal.wait_for("WRITE");
-    terminal.type_line(&format!(":move-leader n{other}"));
-    confirm(&terminal);
-    terminal.wait_until("the new leader", |screen| leader(screen) == Some(other));
-    wait_for_end(&terminal);
-    quit(&terminal);
-    let audit = home.path().join(".local/state/quorate/audit.jsonl");
+    scene.enter(&format!(":move-leader n{other}"), "Plan: ");
+    scene.wait_for("read-only: type :write to enable actions");
+    scene.press("y");
+    scene.press("Escape");
+    scene.enter(":write", "WRITE");
+    scene.type_line(&format!(":move-leader n{other}"));
+    confirm(&scene);
+    scene.wait_until("the new leader", |screen| leader(screen) == Some(other));
+    wait_for_end(&scene);
+    quit(&scene);
+    let audit = scene.path(".local/state/quorate/audit.jsonl");
     let audit = std::fs::read_to_string(audit).expect("the audit file is there");
     let states: Vec<String> = audit
         .lines()
@@ -144,156 +139,125 @@ fn move_the_leader(cluster: &Cluster) {
 /// A session is recorded, and its replay shows the same without a cluster.
 #[test]
 fn session_is_replayed() {
-    let mut cluster = Cluster::start(3);
-    let home = tempfile::tempdir().expect("a directory");
-    let terminal = Terminal::open(120, 40);
-    let endpoints = cluster.endpoints().join(",");
-    start_in(&terminal, home.path(), &format!("--record incident.gz --endpoints {endpoints}"));
-    terminal.wait_for("3 of 3 alive");
-    cluster.kill(1);
-    terminal.wait_for("n2 is dead");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
-    drop(cluster);
-    start_in(&terminal, home.path(), "--replay incident.gz");
-    terminal.wait_for("REPLAY of");
-    terminal.wait_for("n2 is dead");
-    terminal.press("9");
-    terminal.wait_for("n2 is dead");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
+    let mut scene = Scene::new(Cluster::start(3), 120, 40);
+    scene.connect("--record incident.gz");
+    scene.cluster.kill(1);
+    scene.wait_for("n2 is dead");
+    scene.press_for("q", "ended-with=0");
+    scene.cluster.kill(0);
+    scene.cluster.kill(2);
+    scene.start("--replay incident.gz");
+    scene.wait_for("REPLAY of");
+    scene.wait_for("n2 is dead");
+    scene.press_for("9", "n2 is dead");
+    scene.press_for("q", "ended-with=0");
     // Playback advances although each of its steps is shorter than the time between two snapshots.
-    start_in(&terminal, home.path(), "--replay incident.gz --at 2000-01-01T00:00:00Z");
-    terminal.wait_for("REPLAY of");
-    assert!(!terminal.screen().contains("n2 is dead"), "{}", terminal.screen());
-    terminal.press("p");
-    terminal.wait_for("n2 is dead");
+    scene.start("--replay incident.gz --at 2000-01-01T00:00:00Z");
+    scene.wait_for("REPLAY of");
+    assert!(!scene.screen().contains("n2 is dead"), "{}", scene.screen());
+    scene.press_for("p", "n2 is dead");
 }
 
 /// While the only member hangs, keys respond immediately and the screen shows the problem.
 #[test]
 fn input_is_handled_while_the_cluster_hangs() {
-    let cluster = Cluster::start(1);
-    let terminal = Terminal::open(80, 24);
-    start(&terminal, "", &cluster);
-    terminal.wait_for("1 of 1 alive");
-    cluster.pause(0);
-    terminal.wait_for("unreachable");
+    let scene = Scene::new(Cluster::start(1), 80, 24);
+    scene.connect("");
+    scene.cluster.pause(0);
+    scene.wait_for("unreachable");
     for (key, text) in [("?", "help: members"), ("Escape", "FINDINGS"), ("p", "PAUSED")] {
         let pressed = Instant::now();
-        terminal.press(key);
-        terminal.wait_for(text);
+        scene.press_for(key, text);
         // Waiting for the member would take the full timeout. Half of it leaves room for a busy host.
         assert!(pressed.elapsed() < REQUEST_TIMEOUT / 2, "{key} took {:?}", pressed.elapsed());
     }
-    terminal.press("4");
-    terminal.wait_for("loading");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
-    cluster.resume(0);
+    scene.press_for("4", "loading");
+    scene.press_for("q", "ended-with=0");
+    scene.cluster.resume(0);
 }
 
 /// While the display is paused, every key press must still wake the loop.
 #[test]
 fn every_key_responds_while_frozen() {
-    let cluster = Cluster::start(1);
-    let terminal = Terminal::open(80, 24);
-    start(&terminal, "", &cluster);
-    terminal.wait_for("1 of 1 alive");
-    terminal.press("p");
-    terminal.wait_for("PAUSED");
+    let scene = Scene::new(Cluster::start(1), 80, 24);
+    scene.connect("");
+    scene.press_for("p", "PAUSED");
     for _ in 0..5 {
-        terminal.press("?");
-        terminal.wait_for("help: members");
-        terminal.press("Escape");
-        terminal.wait_until("no dialog", |screen| !screen.contains("help: members"));
+        scene.press_for("?", "help: members");
+        scene.press("Escape");
+        scene.wait_until("no dialog", |screen| !screen.contains("help: members"));
     }
-    terminal.press("p");
-    terminal.wait_until("resumed", |screen| !screen.contains("PAUSED"));
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
+    scene.press("p");
+    scene.wait_until("resumed", |screen| !screen.contains("PAUSED"));
+    scene.press_for("q", "ended-with=0");
 }
 
 /// Keys are browsed as a tree, the last of many is reached directly, and a value is shown unchanged.
 #[test]
 fn keys_are_browsed() {
-    let cluster = Cluster::start(1);
-    let terminal = Terminal::open(80, 24);
+    let scene = Scene::new(Cluster::start(1), 80, 24);
     let etcdctl = testbed::reference(testbed::Version::V3_7_4, "etcdctl");
-    let (etcdctl, endpoint) = (etcdctl.display(), cluster.endpoint(0));
+    let (etcdctl, endpoint) = (etcdctl.display(), scene.cluster.endpoint(0));
     let put = format!("{etcdctl} --endpoints {endpoint} put");
-    terminal.type_line(&format!(
+    scene.type_line(&format!(
         "{put} /a/x '{{\"id\":18446744073709551617}}'; {put} /b/y other; echo wrote=$?"
     ));
-    terminal.wait_for("wrote=0");
+    scene.wait_for("wrote=0");
     // Twenty transactions of a hundred puts each.
-    terminal.type_line(&format!(
+    scene.type_line(&format!(
         "for i in $(seq 10 29); do (echo; for j in $(seq 100 199); do echo put /many/k$i$j v; done; echo; echo) | \
          {etcdctl} --endpoints {endpoint} txn >/dev/null || break; done; echo many=$?"
     ));
-    terminal.wait_for("many=0");
-    start(&terminal, "", &cluster);
-    terminal.wait_for("1 of 1 alive");
-    terminal.press("4");
-    terminal.wait_for("2,002 keys");
-    terminal.type_line(":keys /many/");
-    terminal.wait_for("2,000 keys");
-    terminal.press("G");
-    terminal.wait_for("k29199");
-    terminal.type_line(":key /a/x");
-    terminal.wait_for("\"id\": 18446744073709551617");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
+    scene.wait_for("many=0");
+    scene.connect("");
+    scene.press_for("4", "2,002 keys");
+    scene.enter(":keys /many/", "2,000 keys");
+    scene.press_for("G", "k29199");
+    scene.enter(":key /a/x", "\"id\": 18446744073709551617");
+    scene.press_for("q", "ended-with=0");
 }
 
 /// Signals exit with the right code and restore the terminal, even while the cluster hangs.
 #[test]
 fn signals_leave_a_clean_terminal() {
-    let cluster = Cluster::start(1);
-    let terminal = Terminal::open(80, 24);
-    let settings = terminal.line_settings();
+    let scene = Scene::new(Cluster::start(1), 80, 24);
+    let settings = scene.line_settings();
     for (signal, code) in [(Signal::TERM, 143), (Signal::HUP, 129), (Signal::INT, 130)] {
-        start(&terminal, "", &cluster);
-        terminal.wait_for("FINDINGS");
-        cluster.pause(0);
-        let pid = Pid::from_raw(terminal.child()).expect("a process id");
+        start(&scene, "");
+        scene.wait_for("FINDINGS");
+        scene.cluster.pause(0);
+        let pid = Pid::from_raw(scene.child()).expect("a process id");
         kill_process(pid, signal).expect("the process can be signalled");
-        terminal.wait_for(&format!("ended-with={code}"));
-        terminal.assert_clean(&settings);
-        cluster.resume(0);
+        scene.wait_for(&format!("ended-with={code}"));
+        scene.assert_clean(&settings);
+        scene.cluster.resume(0);
     }
 }
 
 /// Ctrl-Z suspends to the shell, and `fg` brings the dashboard back unchanged.
 #[test]
 fn suspend_and_continue() {
-    let cluster = Cluster::start(1);
-    let terminal = Terminal::open(80, 24);
-    let settings = terminal.line_settings();
-    start(&terminal, "", &cluster);
-    terminal.wait_for("1 of 1 alive");
-    terminal.press("C-z");
-    terminal.wait_for("Stopped");
-    terminal.type_line("clear; fg");
-    terminal.wait_for("1 of 1 alive");
-    terminal.press("?");
-    terminal.wait_for("help: members");
-    terminal.press("q");
+    let scene = Scene::new(Cluster::start(1), 80, 24);
+    let settings = scene.line_settings();
+    scene.connect("");
+    scene.press_for("C-z", "Stopped");
+    scene.enter("clear; fg", "1 of 1 alive");
+    scene.press_for("?", "help: members");
+    scene.press("q");
     // Suspending dropped the rest of the command line, so no exit code is printed.
-    terminal.wait_until("the shell", |screen| screen.trim_end().ends_with("shell-is-ready:"));
-    terminal.assert_clean(&settings);
+    scene.wait_until("the shell", |screen| screen.trim_end().ends_with("shell-is-ready:"));
+    scene.assert_clean(&settings);
 }
 
 /// A panic in the loop or a worker prints its message on a restored terminal. The test hooks exist in debug builds.
 #[test]
 fn panics_leave_a_clean_terminal() {
-    let cluster = Cluster::start(1);
-    let terminal = Terminal::open(100, 30);
-    let settings = terminal.line_settings();
+    let scene = Scene::new(Cluster::start(1), 100, 30);
+    let settings = scene.line_settings();
     for location in ["loop", "worker"] {
-        start(&terminal, &format!("QUORATE_TUI_TEST_PANIC={location}"), &cluster);
-        let screen = terminal.wait_for("ended-with=101");
-        terminal.assert_clean(&settings);
+        start(&scene, &format!("QUORATE_TUI_TEST_PANIC={location}"));
+        let screen = scene.wait_for("ended-with=101");
+        scene.assert_clean(&settings);
         assert!(screen.contains("planted in ") && screen.contains(location), "{screen}");
     }
 }
@@ -301,22 +265,20 @@ fn panics_leave_a_clean_terminal() {
 /// The theme follows the environment. With NO_COLOR there is no colour sequence, but bold and dim remain.
 #[test]
 fn no_color_keeps_bold() {
-    let cluster = Cluster::start(1);
-    let terminal = Terminal::open(80, 24);
+    let scene = Scene::new(Cluster::start(1), 80, 24);
     // tmux reports no background, so the default is the neutral theme.
     for (variables, title) in
         [("TERM=screen COLORFGBG=", "38;5;31m"), ("COLORFGBG='15;0'", "38;5;80m")]
     {
-        start(&terminal, variables, &cluster);
-        terminal.wait_for("1 of 1 alive");
-        let screen = terminal.styled_screen();
+        start(&scene, variables);
+        scene.wait_for("1 of 1 alive");
+        let screen = scene.styled_screen();
         assert!(screen.contains(title), "{variables}: {screen:?}");
-        terminal.press("q");
-        terminal.wait_for("ended-with=0");
+        scene.press_for("q", "ended-with=0");
     }
-    start(&terminal, "NO_COLOR=1", &cluster);
-    terminal.wait_for("1 of 1 alive");
-    let screen = terminal.styled_screen();
+    start(&scene, "NO_COLOR=1");
+    scene.wait_for("1 of 1 alive");
+    let screen = scene.styled_screen();
     for sequence in screen.split("\x1b[").skip(1) {
         let numbers = sequence.split('m').next().unwrap_or_default();
         for number in numbers.split(';') {
@@ -326,8 +288,7 @@ fn no_color_keeps_bold() {
         }
     }
     assert!(screen.contains("\x1b[1m"), "{screen:?}");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
+    scene.press_for("q", "ended-with=0");
 }
 
 /// Without a terminal the program says what to use instead.

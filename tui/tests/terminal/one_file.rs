@@ -58,8 +58,7 @@ fn open_dashboard(host: &Host) -> Result<Terminal> {
     let command = host.command(&format!("export TERM=screen; {}", as_admin("sudo quorate")?));
     let words = [command.get_program()].into_iter().chain(command.get_args());
     let terminal = Terminal::open(COLUMNS, 50);
-    terminal.type_line(&shlex::try_join(words.filter_map(|word| word.to_str()))?);
-    terminal.wait_for("3 of 3 alive");
+    terminal.enter(&shlex::try_join(words.filter_map(|word| word.to_str()))?, "3 of 3 alive");
     Ok(terminal)
 }
 
@@ -74,8 +73,7 @@ fn back_up(dashboard: &Terminal, host: &Host) -> Result<()> {
         dashboard.press(key);
     }
     dashboard.wait_for("(exit status: 0)");
-    dashboard.press("Enter");
-    dashboard.wait_for("RESTORE POINTS");
+    dashboard.press_for("Enter", "RESTORE POINTS");
     assert_ne!(count()?, before);
     dashboard.press("1");
     Ok(())

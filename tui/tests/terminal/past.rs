@@ -1,52 +1,28 @@
 //! Browses files without a cluster, and restores keys from a store that the real backup agent writes.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use jiff::Timestamp;
-use testbed::temporary::{Cluster, Setup};
+use testbed::temporary::Cluster;
 use testbed::wait::{Polling, block_until};
-use testbed::{Process, Version, programs, reference};
+use testbed::{Process, programs};
 
 use crate::actions::{confirm, type_the_name};
-use crate::keys::etcdctl;
-use crate::start_in;
-use crate::tmux::Terminal;
+use crate::scene::{Scene, both_servers, etcdctl, one_member};
 
 const POLLING: Polling = Polling::secs(60).every_ms(100);
 
-/// A one-member cluster, and a terminal whose home, temporary directory and host files are private to the test.
-struct Scene {
-    terminal: Terminal,
-    cluster: Cluster,
-    home: tempfile::TempDir,
+/// A one-member cluster, and a terminal whose temporary directory and host files are private to the test.
+fn private_scene(server: &Path) -> Scene {
+    let scene = Scene::new(one_member(server), 120, 44);
+    std::fs::create_dir(scene.path("tmp")).expect("a directory");
+    scene
+        .type_line(&format!("export TMPDIR={0}/tmp QUORATE_HOST_ROOT={0}", scene.home().display()));
+    scene
 }
 
 impl Scene {
-    fn new(server: PathBuf) -> Self {
-        let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
-        let (home, terminal) = (tempfile::tempdir().expect("a directory"), Terminal::open(120, 44));
-        std::fs::create_dir(home.path().join("tmp")).expect("a directory");
-        terminal.type_line(&format!(
-            "export TMPDIR={0}/tmp QUORATE_HOST_ROOT={0}",
-            home.path().display()
-        ));
-        Self { terminal, cluster, home }
-    }
-
-    fn etcdctl(&self, line: &str) -> String {
-        etcdctl(&self.cluster.endpoint(0), &line.split(' ').collect::<Vec<_>>())
-    }
-
-    /// The keys under `/app/` and their values, on one line.
-    fn app_keys(&self) -> String {
-        self.etcdctl("get --prefix /app/").trim().replace('\n', " ")
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.home.path().join(name)
-    }
-
     fn store(&self) -> String {
         format!("file://{}", self.path("store").display())
     }
@@ -61,45 +37,21 @@ impl Scene {
         String::from_utf8(output.stdout).expect("text")
     }
 
-    fn connect(&self, flags: &str) {
-        start_in(
-            &self.terminal,
-            self.home.path(),
-            &format!("--endpoints {} {flags}", self.cluster.endpoint(0)),
-        );
-        self.terminal.wait_for("1 of 1 alive");
-    }
-
     fn n_temporary_files(&self) -> usize {
         std::fs::read_dir(self.path("tmp")).expect("a directory").count()
     }
 
-    /// Presses keys by their names, and waits for a text.
-    fn press(&self, keys: &str, expected: &str) -> String {
-        keys.split(' ').for_each(|key| self.terminal.press(key));
-        self.terminal.wait_for(expected)
-    }
-
     /// Confirms the open plan with `y`, and waits for a text.
     fn confirm(&self, expected: &str) {
-        confirm(&self.terminal);
-        self.terminal.wait_for(expected);
+        confirm(self);
+        self.wait_for(expected);
     }
-
-    fn enter(&self, line: &str, expected: &str) -> String {
-        self.terminal.type_line(line);
-        self.terminal.wait_for(expected)
-    }
-}
-
-fn servers() -> [PathBuf; 2] {
-    [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()]
 }
 
 #[test]
 fn a_snapshot_and_a_stopped_member_are_browsed() {
-    for server in servers() {
-        let mut scene = Scene::new(server);
+    for server in both_servers() {
+        let mut scene = private_scene(&server);
         for line in
             ["put /app/a one", "put /app/a two", "put /app/b/c x", "put /gone last", "del /gone"]
         {
@@ -121,35 +73,35 @@ fn a_snapshot_and_a_stopped_member_are_browsed() {
 }
 
 fn start_on(scene: &Scene, path: &Path) {
-    scene.terminal.type_line("clear");
-    scene.terminal.wait_until("an empty screen", |screen| !screen.contains("ended-with"));
-    start_in(&scene.terminal, scene.home.path(), &format!("--open {}", path.display()));
+    scene.type_line("clear");
+    scene.wait_until("an empty screen", |screen| !screen.contains("ended-with"));
+    scene.start(&format!("--open {}", path.display()));
 }
 
 fn open_error(scene: &Scene, path: &Path) -> String {
     start_on(scene, path);
-    scene.terminal.wait_for("ended-with=1").replace('\n', "")
+    scene.wait_for("ended-with=1").replace('\n', "")
 }
 
 fn browse(scene: &Scene, path: &Path) {
-    let settings = scene.terminal.line_settings();
+    let settings = scene.line_settings();
     start_on(scene, path);
-    scene.terminal.wait_for_all(&["all keys   2 keys", "READ-ONLY FILE, no cluster · revision 6"]);
+    scene.wait_for_all(&["all keys   2 keys", "READ-ONLY FILE, no cluster · revision 6"]);
     assert_eq!(scene.n_temporary_files(), 0, "a killed dashboard would leave data behind");
-    scene.press("Enter", "▸ b/");
-    scene.press("j Enter", "VALUE at revision 3");
-    scene.terminal.press("Tab");
-    scene.terminal.wait_for_all(&["- one", "+ two"]);
-    scene.terminal.type_line(":key /gone");
-    scene.terminal.wait_for_all(&["DELETED at revision 6", "last"]);
+    scene.press_for("Enter", "▸ b/");
+    scene.press_for("j Enter", "VALUE at revision 3");
+    scene.press("Tab");
+    scene.wait_for_all(&["- one", "+ two"]);
+    scene.type_line(":key /gone");
+    scene.wait_for_all(&["DELETED at revision 6", "last"]);
     scene.enter(":put /app/a three", "this is a read-only file");
-    scene.terminal.type_text(":key /app/b/\t");
-    scene.terminal.wait_for(":key /app/b/c");
-    scene.press("Enter", "VALUE at revision 4");
-    scene.press("4 / c Enter", "1 found among 2 keys");
-    scene.press("Tab Enter", "18 B in 2 keys");
-    scene.press("q", "ended-with=0");
-    scene.terminal.assert_clean(&settings);
+    scene.type_text(":key /app/b/\t");
+    scene.wait_for(":key /app/b/c");
+    scene.press_for("Enter", "VALUE at revision 4");
+    scene.press_for("4 / c Enter", "1 found among 2 keys");
+    scene.press_for("Tab Enter", "18 B in 2 keys");
+    scene.press_for("q", "ended-with=0");
+    scene.assert_clean(&settings);
 }
 
 /// Starts the agent, and deletes `/app/users/` after writes that only its deltas hold. Returns a time just before the
@@ -159,7 +111,7 @@ fn record_a_mistake(scene: &Scene) -> (Process, Timestamp) {
     let arguments =
         scene.agent_arguments(&format!("run --schedule @yearly --delta-every 1s {endpoints}"));
     let program = programs::quorate();
-    let mut agent = Process::new("agent", scene.home.path(), program, &arguments);
+    let mut agent = Process::new("agent", scene.home(), program, &arguments);
     scene.etcdctl("put /app/config old");
     agent.start().expect("the agent starts");
     block_until("a backup", POLLING, || scene.agent("keys").contains("/app/config"));
@@ -177,48 +129,48 @@ fn record_a_mistake(scene: &Scene) -> (Process, Timestamp) {
 #[test]
 #[ignore = "long"]
 fn a_deleted_prefix_is_restored_beside_a_concurrent_writer() {
-    for server in servers() {
-        let scene = Scene::new(server.clone());
+    for server in both_servers() {
+        let scene = private_scene(&server);
         let (_agent, before) = record_a_mistake(&scene);
         scene.agent(&format!("drill --server-binary {}", server.display()));
         scene.connect("");
-        scene.terminal.type_line(&format!(":backups {}", scene.store()));
-        scene.terminal.wait_for_all(&["any time", "current", "drilled"]);
+        scene.type_line(&format!(":backups {}", scene.store()));
+        scene.wait_for_all(&["any time", "current", "drilled"]);
         // The start of the window is the full backup, which has no users yet.
-        scene.press("Enter", "Pick a time");
-        scene.press("g Enter", "all keys   1 key");
-        scene.terminal.type_line(&format!("t{before}"));
-        scene.terminal.wait_for_all(&["all keys   4 keys", "PAST, not live", "revision 5"]);
+        scene.press_for("Enter", "Pick a time");
+        scene.press_for("g Enter", "all keys   1 key");
+        scene.type_line(&format!("t{before}"));
+        scene.wait_for_all(&["all keys   4 keys", "PAST, not live", "revision 5"]);
         assert_eq!(scene.n_temporary_files(), 0);
-        scene.press("w", "3 deleted, 1 changed, 0 added");
-        scene.press("Enter j Enter", "- old");
-        scene.terminal.wait_for_all(&["- old", "+ new"]);
-        scene.press("Escape", "CHANGES SINCE THEN");
-        scene.press("g Space Space a", "1 prefix and 1 key");
-        scene.terminal.press("Enter");
-        scene.terminal.wait_for_all(&[
+        scene.press_for("w", "3 deleted, 1 changed, 0 added");
+        scene.press_for("Enter j Enter", "- old");
+        scene.wait_for_all(&["- old", "+ new"]);
+        scene.press_for("Escape", "CHANGES SINCE THEN");
+        scene.press_for("g Space Space a", "1 prefix and 1 key");
+        scene.press("Enter");
+        scene.wait_for_all(&[
             "read-only: type :write",
             "Creates 3 keys",
             "Skips 1 key with another",
         ]);
-        scene.press("y", "read-only");
+        scene.press_for("y", "read-only");
         scene.enter(":write", "y confirm");
-        assert_eq!(scene.app_keys(), "/app/config new");
+        assert_eq!(scene.keys("/app/"), "/app/config new");
         scene.etcdctl("put /app/users/b theirs");
         scene.confirm("wrote 2 of 3 keys");
         // Until the undo is offered, `a` stops the action instead.
-        scene.terminal.wait_for_all(&[
+        scene.wait_for_all(&[
             "another client has changed meanwhile: /app/users/b",
             "undo this change",
         ]);
         assert_eq!(
-            scene.app_keys(),
+            scene.keys("/app/"),
             "/app/config new /app/users/a a1 /app/users/b theirs /app/users/c c1"
         );
-        scene.press("a", "DELETES 2 keys: /app/users/a, /app/users/c");
-        type_the_name(&scene.terminal);
-        scene.terminal.wait_for("wrote 2 keys");
-        assert_eq!(scene.app_keys(), "/app/config new /app/users/b theirs");
+        scene.press_for("a", "DELETES 2 keys: /app/users/a, /app/users/c");
+        type_the_name(&scene);
+        scene.wait_for("wrote 2 keys");
+        assert_eq!(scene.keys("/app/"), "/app/config new /app/users/b theirs");
         let audit = std::fs::read_to_string(scene.path(".local/state/quorate/audit.jsonl"));
         assert_eq!(audit.expect("an audit log").lines().count(), 4);
         run_the_plans_command(&scene);
@@ -228,50 +180,48 @@ fn a_deleted_prefix_is_restored_beside_a_concurrent_writer() {
 /// The command that a plan shows does the same as the plan. It also must not overwrite the concurrent writer.
 fn run_the_plans_command(scene: &Scene) {
     scene.enter(":restore-keys /app/users/", "Creates 2 keys");
-    scene.terminal.press("c");
-    let command = scene.terminal.copied("restore-keys /app/users/");
+    scene.press("c");
+    let command = scene.copied("restore-keys /app/users/");
     let binaries = programs::dir();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &format!("{} --yes", command.trim())]).env("PATH", binaries);
-    let output = shell.current_dir(scene.home.path()).output().expect("a shell");
+    let output = shell.current_dir(scene.home()).output().expect("a shell");
     assert!(output.status.success(), "{command}: {output:?}");
     assert_eq!(
-        scene.app_keys(),
+        scene.keys("/app/"),
         "/app/config new /app/users/a a1 /app/users/b theirs /app/users/c c1"
     );
 }
 
 #[test]
 fn a_stopped_restore_is_resumed() {
-    let scene = Scene::new(programs::server().to_owned());
+    let scene = private_scene(programs::server());
     scene.etcdctl("put /app/a one");
     scene.etcdctl(&format!("snapshot save {}", scene.path("etcd.db").display()));
     scene.etcdctl("del /app/a");
     scene.connect("--write");
     scene.enter(":open --from-file etcd.db", "all keys   1 key");
     // Poll rarely, so that the plan's checks do not notice the pause.
-    scene.press("< < < < < <", "every 30 s");
+    scene.press_for("< < < < < <", "every 30 s");
     scene.enter(":restore-keys /app/ --undo-file my.undo", "y confirm");
     scene.cluster.pause(0);
     scene.confirm("writing");
-    scene.press("a", "stopped with 1 key to go");
+    scene.press_for("a", "stopped with 1 key to go");
     scene.cluster.resume(0);
-    assert_eq!(scene.app_keys(), "");
+    assert_eq!(scene.keys("/app/"), "");
     for line in ["put /other 1", "put /other 2", "compact 5"] {
         scene.etcdctl(line);
     }
-    scene.terminal.type_line(":restore-keys --resume my.undo");
-    scene
-        .terminal
-        .wait_for_all(&["Plan: resume a restore", "warning  the history has been compacted"]);
-    type_the_name(&scene.terminal);
-    scene.terminal.wait_for("wrote 1 key");
-    assert_eq!(scene.app_keys(), "/app/a one");
+    scene.type_line(":restore-keys --resume my.undo");
+    scene.wait_for_all(&["Plan: resume a restore", "warning  the history has been compacted"]);
+    type_the_name(&scene);
+    scene.wait_for("wrote 1 key");
+    assert_eq!(scene.keys("/app/"), "/app/a one");
 }
 
 #[test]
 fn a_member_of_another_cluster_is_not_restored_from() {
-    let scene = Scene::new(programs::server().to_owned());
+    let scene = private_scene(programs::server());
     let mut other = Cluster::start(1);
     etcdctl(&other.endpoint(0), &["put", "/app/a", "staging"]);
     other.stop(0);
@@ -279,16 +229,16 @@ fn a_member_of_another_cluster_is_not_restored_from() {
     let open = format!(":open --from-data-dir {}", other.dir().join("n1").display());
     scene.enter(&open, "this state is of another cluster");
     scene.enter(":restore-keys /app/", "BLOCKED: the source is of another cluster");
-    scene.press("y Escape", "past keys");
+    scene.press_for("y Escape", "past keys");
     scene.enter(":restore-keys /app/ --allow-other-cluster", "y confirm");
-    assert_eq!(scene.app_keys(), "");
+    assert_eq!(scene.keys("/app/"), "");
     scene.confirm("wrote 1 key");
-    assert_eq!(scene.app_keys(), "/app/a staging");
+    assert_eq!(scene.keys("/app/"), "/app/a staging");
 }
 
 #[test]
 fn a_terminating_namespace_is_reported() {
-    let scene = Scene::new(programs::server().to_owned());
+    let scene = private_scene(programs::server());
     let namespace = |name: &str, more: &str| {
         let object = format!(
             r#"{{"apiVersion":"v1","kind":"Namespace","metadata":{{"name":"{name}"{more}}}}}"#
@@ -301,13 +251,13 @@ fn a_terminating_namespace_is_reported() {
     scene.etcdctl("del --prefix /registry/");
     scene.connect("--write");
     scene.enter(":open --from-file etcd.db", "all keys   2 keys");
-    scene.terminal.type_line(":restore-keys /registry/");
-    scene.terminal.wait_for_all(&["Creates 2 keys", "namespace shop is terminating in this state"]);
+    scene.type_line(":restore-keys /registry/");
+    scene.wait_for_all(&["Creates 2 keys", "namespace shop is terminating in this state"]);
 }
 
 #[test]
 fn owned_objects_need_a_restart_of_the_controllers() {
-    let scene = Scene::new(programs::server().to_owned());
+    let scene = private_scene(programs::server());
     let owned = r#","ownerReferences":[{"apiVersion":"a.io/v1","kind":"Widget","uid":"a"}]"#;
     for (name, more) in [("a", ""), ("b", owned)] {
         let object = format!(
@@ -321,7 +271,7 @@ fn owned_objects_need_a_restart_of_the_controllers() {
     scene.connect("--write");
     scene.enter(":open --from-file etcd.db", "all keys   2 keys");
     scene.enter(":restore-keys /k8s/a.io/", "BLOCKED: kube-controller-manager must be restarted");
-    scene.press("y Escape", "past keys");
+    scene.press_for("y Escape", "past keys");
     scene.enter(":restore-keys /k8s/a.io/ --controllers-restarted --watch-seconds 1", "y confirm");
     scene.confirm("wrote 2 keys");
 }
@@ -329,20 +279,20 @@ fn owned_objects_need_a_restart_of_the_controllers() {
 /// A store that accepts connections and never responds.
 #[test]
 fn a_missing_or_hung_store_blocks_nothing() {
-    let scene = Scene::new(programs::server().to_owned());
+    let scene = private_scene(programs::server());
     let store = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = store.local_addr().expect("an address");
-    scene.terminal.type_line(
+    scene.type_line(
         "export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b AWS_EC2_METADATA_DISABLED=true",
     );
     scene.connect("");
-    scene.terminal.press("b");
-    scene.terminal.wait_for_all(&["no backup store is configured", ":backups s3://"]);
+    scene.press("b");
+    scene.wait_for_all(&["no backup store is configured", ":backups s3://"]);
     scene.enter(
         &format!(":backups s3://bucket/etcd?endpoint=http://{address}"),
         "listing the store",
     );
-    let pid = scene.terminal.child();
+    let pid = scene.child();
     let n_readers = || {
         let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
         let names =
@@ -350,12 +300,12 @@ fn a_missing_or_hung_store_blocks_nothing() {
         names.filter(|name| name.trim() == "backup-reader").count()
     };
     block_until("the reader", POLLING, || n_readers() == 1);
-    scene.press("Escape", "MEMBERS");
+    scene.press_for("Escape", "MEMBERS");
     block_until("the reader to stop", POLLING, || n_readers() == 0);
     for (key, afterwards) in [("Escape", "? help"), ("q", "ended-with=0")] {
         scene.enter("t5 minutes ago", "reading the store");
         block_until("the download", POLLING, || scene.n_temporary_files() == 1);
-        scene.press(key, afterwards);
+        scene.press_for(key, afterwards);
         block_until("its removal", POLLING, || scene.n_temporary_files() == 0);
     }
 }

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use testbed::temporary::Cluster;
+
 use crate::actions::{confirm, quit, type_the_name, wait_for_end};
-use crate::start_in;
+use crate::scene::Scene;
 use crate::tmux::Terminal;
-use crate::transfer::{etcd, put_all};
 
 /// Like many editors, it leaves a backup beside the file. It fails if another account can enter their directory.
 const EDITOR: &str = r#"cat "$1" > "$1~"
@@ -19,49 +20,39 @@ fn find(dir: &Path, conditions: &[&str]) -> String {
 
 #[test]
 fn every_file_is_private() {
-    let cluster = etcd(&[]);
-    put_all(&cluster, ["/app/a", "/app/b", "/other/c"].map(|key| (key, "hunter2")));
-    let home = tempfile::tempdir().expect("a directory");
+    let scene = Scene::new(Cluster::start(1), 120, 44);
+    scene.put_all(["/app/a", "/app/b", "/other/c"].map(|key| (key, "hunter2")));
     let editor = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(editor.path(), EDITOR).expect("the editor");
-    let terminal = Terminal::open(120, 44);
-    terminal.type_line(&format!(
+    scene.type_line(&format!(
         "umask 0; mkdir -m 755 {0}/tmp; export TMPDIR={0}/tmp EDITOR='sh {1}'; unset VISUAL XDG_RUNTIME_DIR",
-        home.path().display(),
+        scene.home().display(),
         editor.path().display()
     ));
-    let flags = format!("--write --record recording.gz --endpoints {}", cluster.endpoint(0));
-    start_in(&terminal, home.path(), &flags);
-    terminal.wait_for_all(&["WRITE", "1 of 1 alive"]);
-    let shows = |line: &str, message: &str| {
-        terminal.type_line(line);
-        terminal.wait_for(message);
-    };
+    scene.connect("--write --record recording.gz");
+    scene.wait_for("WRITE");
     let act = |line: &str, answer: fn(&Terminal)| {
-        terminal.type_line(line);
-        answer(&terminal);
-        wait_for_end(&terminal);
-        terminal.press("Escape");
-        terminal.wait_for("? help");
+        scene.type_line(line);
+        answer(&scene);
+        wait_for_end(&scene);
+        scene.press_for("Escape", "? help");
     };
-    terminal.press("e");
-    terminal.wait_for("saved quorate-members");
-    shows(":report", "saved quorate-report");
-    shows(":export /app/", "saved 2 keys");
-    shows(":key /app/a", "hunter2");
-    terminal.press("e");
-    terminal.wait_for("saved quorate-value");
+    scene.press_for("e", "saved quorate-members");
+    scene.enter(":report", "saved quorate-report");
+    scene.enter(":export /app/", "saved 2 keys");
+    scene.enter(":key /app/a", "hunter2");
+    scene.press_for("e", "saved quorate-value");
     act(":edit /app/a", confirm);
     act(":snapshot snapshot.db", confirm);
     act(":rename /app/ /new/ --prefix", type_the_name);
     act(":del /other/ --prefix", confirm);
-    terminal.press("1");
-    quit(&terminal);
+    scene.press("1");
+    quit(&scene);
 
-    let files = find(home.path(), &["-type", "f"]);
+    let files = find(scene.home(), &["-type", "f"]);
     for part in ["recording.gz", "audit.jsonl", "snapshot.db", ".undo", "deleted-"] {
         assert!(files.contains(part), "no {part} in {files}");
     }
-    assert_eq!(find(&home.path().join("tmp"), &[]).trim(), "");
-    assert_eq!(find(home.path(), &["!", "-name", "tmp", "-perm", "/077"]).trim(), "");
+    assert_eq!(find(&scene.path("tmp"), &[]).trim(), "");
+    assert_eq!(find(scene.home(), &["!", "-name", "tmp", "-perm", "/077"]).trim(), "");
 }

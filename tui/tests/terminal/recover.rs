@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::temporary::Cluster;
 
-use crate::keys::etcdctl;
+use crate::scene::etcdctl;
 use crate::start_in;
 use crate::tmux::Terminal;
 

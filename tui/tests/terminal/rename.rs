@@ -4,20 +4,16 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{Client, Config};
 use quorate_keyspace::restore::{Journal, NewPrefix, Plan, Safeguards, Transfer, execute};
 use quorate_keyspace::{Progress, Selection};
+use testbed::temporary::{Cluster, Setup};
+use testbed::{Version, reference};
 
-use crate::transfer::etcd;
+use crate::scene::{client, put};
 
 const N_KEYS: usize = 40;
-
-async fn put(client: &Client, key: &str, value: &str) {
-    let key = key.to_owned().into();
-    let value = value.to_owned().into();
-    client.kv().put(pb::PutRequest { key, value, ..Default::default() }).await.expect("a put");
-}
 
 /// The keys at `revision`, or now if that is 0, and the cluster's revision.
 async fn read(client: &Client, revision: i64) -> (BTreeMap<String, String>, i64) {
@@ -51,13 +47,15 @@ async fn execute_with_interruptions(path: &Path, client: &Client) -> u64 {
 #[test]
 fn a_rename_and_its_undo_lose_no_key() {
     // An odd limit would split a pair if batches were only halved.
-    let cluster = etcd(&["--max-txn-ops=7"]);
+    let flags = vec!["--max-txn-ops=7".to_owned()];
+    let server = reference(Version::V3_7_4, "etcd");
+    let cluster = Cluster::start_as(Setup { server, n_members: 1, flags });
     let directory = tempfile::tempdir().expect("a directory");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let client = client(&runtime, &cluster);
     runtime.block_on(Box::pin(async {
-        let client = Client::connect(Config::new(cluster.endpoints())).await.expect("a client");
         for n in 0..N_KEYS {
-            put(&client, &format!("/old/{n}"), &format!("value {n}")).await;
+            put(&client, format!("/old/{n}"), format!("value {n}")).await;
         }
         let (_, first_revision) = read(&client, 0).await;
         let rename = Transfer::Rename(NewPrefix { from: "/old/".into(), to: "/new/".into() });

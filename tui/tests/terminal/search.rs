@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{Client, Config};
 use testbed::temporary::{Cluster, Setup};
 use testbed::wait::{Polling, block_until};
 use testbed::{Version, reference};
 use tokio::runtime::Runtime;
 
 use crate::actions::open;
-use crate::tmux::Terminal;
+use crate::scene::client;
 
 const KEYS_PER_TXN: usize = 1000;
 const PUT_EVERY: Duration = Duration::from_millis(10);
@@ -50,12 +50,6 @@ fn p99_during(runtime: &Runtime, client: Client, work: impl FnOnce()) -> Duratio
     runtime.block_on(writer).expect("the writer ends")
 }
 
-pub fn peak_memory(terminal: &Terminal) -> String {
-    let status =
-        std::fs::read_to_string(format!("/proc/{}/status", terminal.child())).expect("it runs");
-    status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak").trim().to_owned()
-}
-
 #[test]
 #[ignore = "long"]
 fn benchmark_of_a_search() {
@@ -66,24 +60,21 @@ fn benchmark_of_a_search() {
     let cluster = Cluster::start_as(Setup { server, n_members: 3, flags });
     let (runtime, home) =
         (Runtime::new().expect("a runtime"), tempfile::tempdir().expect("a directory"));
-    let client =
-        runtime.block_on(Client::connect(Config::new(cluster.endpoints()))).expect("a client");
+    let client = client(&runtime, &cluster);
     runtime.block_on(fill(&client, n_keys));
     let terminal = open(&cluster, home.path());
     terminal.wait_for_all(&["3 of 3 alive", "checks passed"]);
-    terminal.press("4");
-    terminal.wait_for("/registry/");
+    terminal.press_for("4", "/registry/");
     // The dashboard starts with a comparison of the members' data.
     std::thread::sleep(Duration::from_micros(20 * n_keys as u64));
 
-    let (memory, began, mut slowest_key) = (peak_memory(&terminal), Instant::now(), Duration::ZERO);
+    let (memory, began, mut slowest_key) = (terminal.peak_kib(), Instant::now(), Duration::ZERO);
     let with_search = p99_during(&runtime, client.clone(), || {
         terminal.type_line("/checkout");
         block_until("the end of the search", Polling::secs(300).every_ms(500), || {
             for panel in ["─ SPACE", "─ SEARCH"] {
                 let pressed = Instant::now();
-                terminal.press("Tab");
-                terminal.wait_for(panel);
+                terminal.press_for("Tab", panel);
                 slowest_key = slowest_key.max(pressed.elapsed());
             }
             terminal.screen().contains("found among")
@@ -92,9 +83,8 @@ fn benchmark_of_a_search() {
     let took = began.elapsed();
     terminal.wait_for_all(&[" 25 found among", "/registry/pods/team-24/Checkout"]);
     let without = p99_during(&runtime, client, || std::thread::sleep(took));
-    terminal.type_line("/web");
-    terminal.wait_for("only the first 1,000");
+    terminal.enter("/web", "only the first 1,000");
     println!("{n_keys} keys in {took:.1?}; the slowest key press took {slowest_key:.0?}");
     println!("p99 of the puts: {with_search:.1?} with the search, {without:.1?} without");
-    println!("peak memory: {memory} before, {} after", peak_memory(&terminal));
+    println!("peak memory: {memory} KiB before, {} KiB after", terminal.peak_kib());
 }

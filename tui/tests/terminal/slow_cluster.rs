@@ -3,17 +3,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{Client, Config};
-use tempfile::TempDir;
-use testbed::temporary::{Cluster, Setup};
-use testbed::{Version, reference};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
-use crate::start_in;
-use crate::tmux::Terminal;
+use crate::scene::{Scene, behind_proxy, client, put};
 
 /// Longer than the dashboard waits before it tries another member, and than it spends on one page of the key tree.
 const DELAY: Duration = Duration::from_millis(800);
@@ -29,12 +25,11 @@ type Scans = Arc<Mutex<Vec<Instant>>>;
 
 /// A dashboard that reaches one etcd member through two slow proxies, as if they were two members.
 struct Fixture {
-    terminal: Terminal,
     /// Bypasses the proxies.
     client: Client,
     scans: Scans,
     runtime: Runtime,
-    _parts: (Cluster, TempDir),
+    scene: Scene,
 }
 
 impl Fixture {
@@ -44,23 +39,17 @@ impl Fixture {
         let proxies = [listen(), listen()];
         let url = |proxy: &TcpListener| format!("http://{}", proxy.local_addr().expect("a port"));
         let urls = proxies.each_ref().map(url);
-        let server = reference(Version::V3_7_4, "etcd");
-        let setup = Setup { server, n_members: 1, flags: Vec::new() };
-        let mut cluster = Cluster::lay_out(&setup, |_, _| urls[0].clone());
-        cluster.restart(0);
+        let cluster = behind_proxy(&urls[0]);
         let scans = Scans::default();
         for listener in proxies {
             runtime.spawn(proxy(listener, cluster.endpoint(0), scans.clone()));
         }
-        let client = runtime.block_on(Client::connect(Config::new(cluster.endpoints())));
-        let client = client.expect("a client");
-        for key in keys {
-            runtime.block_on(put(&client, key));
-        }
-        let (terminal, home) = (Terminal::open(100, 30), tempfile::tempdir().expect("a directory"));
-        start_in(&terminal, home.path(), &format!("--endpoints {}", urls.join(",")));
-        terminal.wait_for("1 of 1 alive");
-        Self { terminal, client, scans, runtime, _parts: (cluster, home) }
+        let client = client(&runtime, &cluster);
+        let scene = Scene::new(cluster, 100, 30);
+        scene.put_all(keys.iter().map(|key| (*key, "")));
+        scene.start(&format!("--endpoints {}", urls.join(",")));
+        scene.wait_for("1 of 1 alive");
+        Self { scene, client, scans, runtime }
     }
 
     /// A busy host can only lengthen these intervals.
@@ -70,11 +59,6 @@ impl Fixture {
         assert!(intervals.len() >= 2, "{intervals:?}");
         assert!(intervals.iter().all(|interval| *interval >= 2 * DELAY), "{intervals:?}");
     }
-}
-
-async fn put(client: &Client, key: &str) -> i64 {
-    let request = pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
-    client.kv().put(request).await.expect("a put").header.expect("a header").revision
 }
 
 /// Delivers every response [`DELAY`] late.
@@ -114,17 +98,15 @@ async fn proxy(listener: TcpListener, member: String, scans: Scans) {
 #[ignore = "long"]
 fn the_key_tree_loads() {
     let fixture = Fixture::start(&["/slow/alpha/1", "/slow/beta/1", "/slow/beta/2", "/slow/gamma"]);
-    let terminal = &fixture.terminal;
+    let terminal = &fixture.scene;
     terminal.type_line(":keys /slow/");
     terminal.wait_for_all(&["alpha/", "beta/", "gamma", "4 keys"]);
     fixture.assert_scans_were_paced();
 
     // The reply to a screen that was left is dropped, so the screen must ask again.
     terminal.type_line(":keys /slow/beta/");
-    terminal.type_line(":leases");
-    terminal.wait_for("no leases");
-    terminal.type_line(":keys /slow/beta/");
-    terminal.wait_for("/slow/beta/   2 keys");
+    terminal.enter(":leases", "no leases");
+    terminal.enter(":keys /slow/beta/", "/slow/beta/   2 keys");
 }
 
 /// No revision lasts as long as a request takes.
@@ -132,21 +114,18 @@ fn the_key_tree_loads() {
 #[ignore = "long"]
 fn space_is_measured_despite_compactions() {
     let fixture = Fixture::start(&["/slow/1", "/slow/2", "/slow/3", "/slow/4", "/slow/5"]);
-    let (terminal, client) = (&fixture.terminal, fixture.client.clone());
-    terminal.type_line(":keys /slow/");
-    terminal.wait_for("/slow/   5 keys");
+    let (terminal, client) = (&fixture.scene, fixture.client.clone());
+    terminal.enter(":keys /slow/", "/slow/   5 keys");
     fixture.scans.lock().expect("no panic").clear();
     fixture.runtime.spawn(async move {
         loop {
-            let revision = put(&client, "/other").await;
+            let revision = put(&client, "/other", "").await;
             let request = pb::CompactionRequest { revision, physical: false };
             client.kv().compact(request).await.expect("a compaction");
             tokio::time::sleep(DELAY / 8).await;
         }
     });
-    terminal.press("Tab");
-    terminal.press("Enter");
-    terminal.wait_for("was compacted during the scan");
+    terminal.press_for("Tab Enter", "was compacted during the scan");
     fixture.assert_scans_were_paced();
 }
 
@@ -158,8 +137,8 @@ fn some_of_many_leases_are_shown() {
     let leases = fixture.client.lease();
     let grants = futures::future::try_join_all((1..=500).map(|id| leases.grant(3600, id)));
     fixture.runtime.block_on(grants).expect("leases");
-    fixture.terminal.type_line(":leases");
-    let screen = fixture.terminal.wait_for("500 leases, ");
+    fixture.scene.type_line(":leases");
+    let screen = fixture.scene.wait_for("500 leases, ");
     let n_loaded = screen.split("500 leases, ").nth(1).and_then(|rest| rest.split(' ').next());
     let n_loaded: usize = n_loaded.and_then(|n| n.parse().ok()).expect(&screen);
     // Eight leases per request and pause, for ten seconds.

@@ -68,6 +68,18 @@ impl Terminal {
         self.press("Enter");
     }
 
+    /// Types a line, and waits for a text.
+    pub fn enter(&self, line: &str, expected: &str) -> String {
+        self.type_line(line);
+        self.wait_for(expected)
+    }
+
+    /// Presses the keys whose names `keys` lists, and waits for a text.
+    pub fn press_for(&self, keys: &str, expected: &str) -> String {
+        keys.split(' ').for_each(|key| self.press(key));
+        self.wait_for(expected)
+    }
+
     pub fn type_text(&self, text: &str) {
         self.tmux(&["send-keys", "-t", "t", "-l", text]);
     }
@@ -89,15 +101,8 @@ impl Terminal {
     }
 
     pub fn resize(&self, width: u16, height: u16) {
-        self.tmux(&[
-            "resize-window",
-            "-t",
-            "t",
-            "-x",
-            &width.to_string(),
-            "-y",
-            &height.to_string(),
-        ]);
+        let [width, height] = [width, height].map(|size| size.to_string());
+        self.tmux(&["resize-window", "-t", "t", "-x", &width, "-y", &height]);
     }
 
     /// Waits until the screen shows a text.
@@ -128,6 +133,12 @@ impl Terminal {
         let children = std::fs::read_to_string(format!("/proc/{shell}/task/{shell}/children"));
         let children = children.expect("the shell runs");
         children.split_whitespace().next().and_then(|pid| pid.parse().ok()).expect("a child runs")
+    }
+
+    /// The peak resident memory of that child.
+    pub fn peak_kib(&self) -> u64 {
+        let pid = self.child().cast_unsigned();
+        testbed::Usage::of(pid).expect("the child runs").peak_rss_bytes >> 10
     }
 
     /// The terminal's `stty` settings.
