@@ -5,14 +5,10 @@ use std::time::Duration;
 use quorate_observe::{
     ClusterId, ClusterSnapshot, UnmatchedEndpoint, UnmatchedState, Value, samples,
 };
-use quorate_tui::app::{Effect, Message};
+use quorate_tui::app::Effect;
 use quorate_tui::style::Symbols;
 
 use super::session::Session;
-
-fn later(session: Session, cluster: ClusterSnapshot) -> Session {
-    session.on_reply(Message::Snapshot(cluster.into()))
-}
 
 #[test]
 fn compare_announces_its_result_once() {
@@ -25,25 +21,25 @@ fn compare_announces_its_result_once() {
     };
     let waiting = || {
         let session = Session::new(samples::healthy(), 120, 40).press(":compare\n");
-        later(session, samples::healthy()).lacks("compare:")
+        session.on_snapshot(samples::healthy()).lacks("compare:")
     };
-    let session = later(waiting(), compared(77));
+    let session = waiting().on_snapshot(compared(77));
     let session = session.shows("compare: 3 members have the same data at revision 1,204,000");
-    later(session.press("j"), compared(77)).lacks("compare:");
-    later(waiting(), compared(78)).shows("compare:").lacks("have the same data");
+    session.press("j").on_snapshot(compared(77)).lacks("compare:");
+    waiting().on_snapshot(compared(78)).shows("compare:").lacks("have the same data");
 }
 
 #[test]
 fn a_recovered_cluster_does_not_inherit_the_backup_age() {
     let mut recovered =
         ClusterSnapshot { cluster_id: Value::Known(ClusterId(7)), ..samples::healthy() };
-    let session = Session::new(samples::healthy(), 80, 24).shows("12m old");
-    let session = later(session, recovered.clone()).lacks("12m old");
+    let session = Session::healthy().shows("12m old");
+    let session = session.on_snapshot(recovered.clone()).lacks("12m old");
     assert!(session.effects.contains(&Effect::Refresh));
     let backup = recovered.audit.backup.as_mut().expect("a status");
     backup.at = samples::moment() + Duration::from_secs(1);
     backup.result.as_mut().expect("a status").last_success = None;
-    later(session, recovered).shows("BACKUP ▲ none");
+    session.on_snapshot(recovered).shows("BACKUP ▲ none");
 }
 
 #[test]

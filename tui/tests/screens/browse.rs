@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crossterm::event::KeyCode;
 use quorate_observe::{Value, samples};
 use quorate_tui::app::{Effect, Message, update};
 use quorate_tui::query::{Entry, Found, KeyRow, KeyValue, Query, Reply};
@@ -80,14 +79,7 @@ impl Browser {
     }
 
     fn press(&mut self, keys: &str) -> &mut Self {
-        for key in keys.chars() {
-            let code = match key {
-                '\n' => KeyCode::Enter,
-                '\x1b' => KeyCode::Esc,
-                letter => KeyCode::Char(letter),
-            };
-            self.send(Message::Key(code.into()));
-        }
+        session::key_presses(keys).for_each(|message| self.send(message));
         self
     }
 

@@ -151,7 +151,7 @@ fn cursor(session: &Session) -> Option<(u16, u16)> {
 #[test]
 fn a_line_is_edited_at_its_cursor() {
     for (field, start) in [(":", 2), ("/", 3)] {
-        let session = Session::new(samples::healthy(), 80, 24).press(field).press("a北京");
+        let session = Session::healthy().press(field).press("a北京");
         assert_eq!(cursor(&session), Some((start + 5, 22)));
         let session = key(session, KeyCode::Left).on_reply(Message::Paste("-\n".into()));
         let session = key(session.shows("a北-京"), KeyCode::Home).press("X");
@@ -167,7 +167,7 @@ fn a_line_is_edited_at_its_cursor() {
 
 #[test]
 fn a_confirmation_has_the_cursor() {
-    let mut session = Session::new(samples::healthy(), 80, 24);
+    let mut session = Session::healthy();
     session.app.world.settings.is_protected = true;
     let session = session.press(":write\nprod");
     let position = cursor(&session).expect("a cursor");

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use unicode_width::UnicodeWidthStr;
 
 use super::picture;
+use super::session::Session;
 
 pub use quorate_tui::once::rows;
 
@@ -147,7 +148,7 @@ impl GoldenFile {
         self.kept += &if buffer.area.width <= WIDTH_KEPT {
             format!("{size}\n{screenshot}\n")
         } else {
-            format!("{size} sha256 {}\n", hex(&Sha256::digest(screenshot)))
+            format!("{size} sha256 {}\n", hex::encode(&Sha256::digest(screenshot)[..8]))
         };
     }
 
@@ -188,8 +189,21 @@ impl GoldenFile {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+/// Compares one screen at these sizes with its golden file.
+pub fn compare(name: &str, sizes: &[(u16, u16)], open: impl Fn(u16, u16) -> Session) {
+    let mut golden = GoldenFile::default();
+    for &(width, height) in sizes {
+        golden.add(&open(width, height).app);
+    }
+    golden.compare(name);
+}
+
+/// Like [`check_other_appearances`]. The session keeps the last of them.
+pub fn faults_of(name: &str, session: &mut Session) -> Vec<String> {
+    check_other_appearances(name, &mut |look| {
+        session.app.world.look = look.clone();
+        session.buffer()
+    })
 }
 
 /// Checks the other appearances and returns at most one error for each. The other themes must show the same

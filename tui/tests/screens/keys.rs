@@ -14,7 +14,7 @@ use testbed::thorough;
 
 use quorate_tui::app::{App, Effect, Location, Message, Mode, Settings, World, update};
 use quorate_tui::keymap::Action;
-use quorate_tui::query::{Change, Found, KeyValue, Reply, WatchUpdate};
+use quorate_tui::query::{Change, Reply, WatchUpdate};
 use quorate_tui::screens;
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 
@@ -33,10 +33,26 @@ fn app() -> App {
     app_of(samples::one_down())
 }
 
+/// On the screen with this number.
+fn on_screen(cluster: ClusterSnapshot, digit: u8) -> App {
+    let mut app = app_of(cluster);
+    letter(&mut app, char::from(b'0' + digit));
+    app
+}
+
+/// In write mode, with the plan of a command open but not yet drawn.
+fn planning(line: &str) -> App {
+    let mut app = app_of(samples::healthy());
+    run(&mut app, "write");
+    assert!(draw(&app).contains("WRITE"));
+    run(&mut app, line);
+    app
+}
+
 fn press(app: &mut App, code: KeyCode) -> Vec<Effect> {
     // Draw first, because only a displayed plan can be confirmed.
     draw(app);
-    update(app, Message::Key(KeyEvent::new(code, KeyModifiers::NONE)))
+    update(app, Message::Key(code.into()))
 }
 
 fn draw(app: &App) -> String {
@@ -50,12 +66,13 @@ fn letter(app: &mut App, letter: char) -> Vec<Effect> {
     press(app, KeyCode::Char(letter))
 }
 
+fn type_text(app: &mut App, text: &str) -> Vec<Effect> {
+    text.chars().flat_map(|one| letter(app, one)).collect()
+}
+
 /// Types a line into the palette and runs it.
 fn run(app: &mut App, line: &str) -> Vec<Effect> {
-    letter(app, ':');
-    for one in line.chars() {
-        letter(app, one);
-    }
+    type_text(app, &format!(":{line}"));
     press(app, KeyCode::Enter)
 }
 
@@ -140,28 +157,21 @@ fn escape_always_returns_to_the_overview() {
 /// Every key in the footer changes the state or produces an effect.
 #[test]
 fn every_hint_works() {
+    let state =
+        |app: &App| format!("{:?}", (&app.stack, &app.overlays, &app.world.frozen, &app.notice));
     for digit in 1..=9_u8 {
-        let hints = {
-            let mut app = app();
-            letter(&mut app, char::from(b'0' + digit));
-            app.screen().hints(&app.world)
-        };
+        let app = on_screen(samples::one_down(), digit);
+        let hints = app.screen().hints(&app.world);
         for (action, word) in hints.into_iter().filter(|(_, word)| !word.is_empty()) {
-            let mut app = app();
-            letter(&mut app, char::from(b'0' + digit));
+            let mut app = on_screen(samples::one_down(), digit);
             // A list without rows has nothing to open, mark or copy.
             if app.screen().listing(&app.world).rows.len() < 2 {
                 continue;
             }
-            let before =
-                format!("{:?}", (&app.stack, &app.overlays, &app.world.frozen, &app.notice));
+            let before = state(&app);
             let effects = press_action(&mut app, action);
-            let after =
-                format!("{:?}", (&app.stack, &app.overlays, &app.world.frozen, &app.notice));
-            assert!(
-                !effects.is_empty() || before != after,
-                "{word:?} on screen {digit} does nothing"
-            );
+            let works = !effects.is_empty() || before != state(&app);
+            assert!(works, "{word:?} on screen {digit} does nothing");
         }
     }
 }
@@ -213,9 +223,7 @@ fn paused_watch_counts_more_changes_than_it_keeps() {
 fn interval_steps() {
     let mut app = app();
     assert_eq!(letter(&mut app, '<'), [Effect::SetInterval(Duration::from_secs(2))]);
-    for _ in 0..10 {
-        letter(&mut app, '>');
-    }
+    type_text(&mut app, &">".repeat(10));
     assert_eq!(app.world.interval, Duration::from_millis(250));
     assert_eq!(letter(&mut app, '>'), []);
 }
@@ -225,9 +233,7 @@ fn interval_steps() {
 fn typed_text_is_text() {
     let mut app = app();
     letter(&mut app, '/');
-    for one in "q1".chars() {
-        assert_eq!(letter(&mut app, one), []);
-    }
+    assert_eq!(type_text(&mut app, "q1"), []);
     assert_eq!(app.stack[0].list().unwrap().filter.text(), "q1");
     press(&mut app, KeyCode::Esc);
     assert_eq!(app.stack[0].list().unwrap().filter.text(), "");
@@ -245,10 +251,7 @@ fn the_palette_does_not_guess() {
     run(&mut app, "member-re");
     assert!(app.overlays.is_empty());
     assert!(app.notice.as_ref().unwrap().contains("unknown command member-re"));
-    letter(&mut app, ':');
-    for one in "ev".chars() {
-        letter(&mut app, one);
-    }
+    type_text(&mut app, ":ev");
     press(&mut app, KeyCode::Tab);
     press(&mut app, KeyCode::Enter);
     assert_eq!(app.screen().location(), Location::Events);
@@ -295,9 +298,7 @@ fn read_only_changes_nothing() {
     let confirm = |app: &mut App, how: &str| {
         assert!(!app.overlays.is_empty(), "{how} opens a plan");
         let name = app.world.name();
-        for code in std::iter::once(KeyCode::Char('y')).chain(name.chars().map(KeyCode::Char)) {
-            assert!(!begins(&press(app, code)), "{how}");
-        }
+        assert!(!begins(&type_text(app, &format!("y{name}"))), "{how}");
         assert!(!begins(&press(app, KeyCode::Enter)), "{how}");
     };
     for line in ACTION_COMMANDS {
@@ -309,17 +310,12 @@ fn read_only_changes_nothing() {
     let n_actions = app().world.keymap.bindings().len();
     for digit in 1..=9_u8 {
         for at in 0..n_actions {
-            let mut app = app_of(samples::nospace());
-            letter(&mut app, char::from(b'0' + digit));
+            let mut app = on_screen(samples::nospace(), digit);
             let action = app.world.keymap.bindings()[at].action;
             assert!(!begins(&press_action(&mut app, action)));
             assert!(!begins(&letter(&mut app, 'y')));
         }
-        let app = {
-            let mut app = app_of(samples::healthy());
-            letter(&mut app, char::from(b'0' + digit));
-            app
-        };
+        let app = on_screen(samples::healthy(), digit);
         let Some(menu) = app.screen().menu(&app.world) else { continue };
         for entry in menu.entries() {
             let Ok(line) = &entry.line else { continue };
@@ -335,14 +331,7 @@ fn read_only_changes_nothing() {
 /// In write mode, Enter cancels, `y` confirms a displayed plan, and the riskiest actions need the cluster's name.
 #[test]
 fn confirmation_depends_on_risk() {
-    let write = || {
-        let mut app = app_of(samples::healthy());
-        run(&mut app, "write");
-        assert!(draw(&app).contains("WRITE"));
-        app
-    };
-    let mut app = write();
-    run(&mut app, "defrag");
+    let mut app = planning("defrag");
     assert!(!begins(&press(&mut app, KeyCode::Enter)), "Cancel has the focus");
     assert!(app.overlays.is_empty());
     run(&mut app, "defrag");
@@ -351,22 +340,18 @@ fn confirmation_depends_on_risk() {
     update(&mut app, Message::Paste("y".into()));
     assert!(begins(&letter(&mut app, 'y')));
 
-    let mut app = write();
-    run(&mut app, "member-remove n2");
+    let mut app = planning("member-remove n2");
     assert!(!begins(&letter(&mut app, 'y')));
     press(&mut app, KeyCode::Backspace);
-    for one in app.world.name().chars() {
-        letter(&mut app, one);
-    }
+    let name = app.world.name();
+    type_text(&mut app, &name);
     assert!(begins(&press(&mut app, KeyCode::Enter)));
 }
 
 /// A terminal too small to show the plan cannot confirm it, but Esc still works.
 #[test]
 fn hidden_plan_cannot_be_confirmed() {
-    let mut app = app_of(samples::healthy());
-    run(&mut app, "write");
-    run(&mut app, "defrag");
+    let mut app = planning("defrag");
     draw(&app);
     update(&mut app, Message::Resized(50, 12));
     assert!(!begins(&letter(&mut app, 'y')) && !app.overlays.is_empty());
@@ -377,29 +362,16 @@ fn hidden_plan_cannot_be_confirmed() {
 /// Exporting a key writes the stored value, not the formatted one.
 #[test]
 fn a_value_is_exported_whole() {
-    let mut app = app_of(samples::healthy());
-    let asked = run(&mut app, "key /a");
-    let query_id = asked.iter().find_map(|effect| match effect {
-        Effect::Ask { query_id, .. } => Some(*query_id),
-        _ => None,
-    });
-    let value = b"{\"a\": 1,\n \"b\": \"x,y\"}\n".to_vec();
-    let found =
-        KeyValue { key: b"/a".to_vec(), value: value.clone(), version: 1, ..KeyValue::default() };
-    let reply = Ok(Reply::Value(Found::Value(found)));
-    update(&mut app, Message::Answer { query_id: query_id.expect("readable"), reply });
-    let written = press_action(&mut app, Action::Export);
-    let is_whole =
-        |effect: &Effect| matches!(effect, Effect::Write { content, .. } if *content == value);
-    assert!(written.iter().any(is_whole), "{written:?}");
+    let value = "{\"a\": 1,\n \"b\": \"x,y\"}\n";
+    let mut session = Session::healthy();
+    session.values = vec![value.into()];
+    assert_eq!(session.press(":key /a\ne").written[0].1, value);
 }
 
 /// If a new snapshot changes an open plan, confirmation is disabled for a second.
 #[test]
 fn a_changed_plan_has_to_be_read_again() {
-    let mut app = app_of(samples::healthy());
-    run(&mut app, "write");
-    run(&mut app, "defrag");
+    let mut app = planning("defrag");
     draw(&app);
     let mut led = samples::healthy();
     led.members.swap(1, 2);
@@ -453,9 +425,7 @@ fn plan_display_is_not_misleading() {
     assert!(matches!(&copied[..], [Effect::Copy(text)] if is_comment(text)), "{copied:?}");
 
     // After a wrong name, the plan stays open and says that it was not confirmed.
-    let mut app = app_of(samples::healthy());
-    app.world.mode = Mode::Write;
-    run(&mut app, "member-remove n2");
+    let mut app = planning("member-remove n2");
     letter(&mut app, 'x');
     press(&mut app, KeyCode::Enter);
     let notice_text = app.notice.clone().unwrap_or_default();

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_observe::samples;
 use quorate_tui::app::{Effect, Message};
 use quorate_tui::query::Query;
 
@@ -11,7 +10,7 @@ use super::session::Session;
 /// The first lease has 9 s left whenever it is read, the second 14 s, and the third nearly an hour.
 #[test]
 fn a_renewed_lease_is_read_again_before_it_seems_to_expire() {
-    let mut session = Session::new(samples::healthy(), 80, 24).press(":leases\n");
+    let mut session = Session::healthy().press(":leases\n");
     for _ in 0..12 {
         session.app.world.now += Duration::from_secs(1);
         let text = session.text();

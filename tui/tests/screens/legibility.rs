@@ -1,7 +1,7 @@
 //! The selected row, the contrast of the default theme, and keys on a small terminal.
 
 use quorate_observe::samples;
-use quorate_tui::app::{Effect, Message};
+use quorate_tui::app::Message;
 use quorate_tui::query::{Change, Reply, WatchUpdate};
 use quorate_tui::style::ThemeName;
 use ratatui::style::Modifier;
@@ -75,23 +75,13 @@ fn the_default_theme_is_legible_on_white_and_on_black() {
 
 #[test]
 fn the_watch_screen_gives_its_room_to_keys() {
-    let session = Session::new(samples::healthy(), 80, 24).press("5");
-    assert!(
-        session
-            .text()
-            .contains("1,204,334 change /registry/leases/kube-system/kube-scheduler 512 B")
-    );
-    let query_id = session.effects.iter().find_map(|effect| match effect {
-        Effect::Ask { query_id, .. } => Some(*query_id),
-        _ => None,
-    });
+    let session = Session::healthy().press("5");
+    let session =
+        session.shows("1,204,334 change /registry/leases/kube-system/kube-scheduler 512 B");
+    let query_id = session.last_query();
     let key = "/registry/pods/a-namespace-with-a-long-name/checkout-service-7c9d8f6b5-x2k4p".into();
     let change = Change { revision: 12_345_678_901, key, is_delete: false, size: 1, version: 2 };
     let reply = Ok(Reply::Watch(WatchUpdate::Changes(vec![change])));
-    let text =
-        session.on_reply(Message::Answer { query_id: query_id.expect("a watch"), reply }).text();
-    assert!(
-        text.contains("12,345,678,901 change /registry/pods/") && text.contains("-x2k4p"),
-        "{text}"
-    );
+    let session = session.on_reply(Message::Answer { query_id, reply });
+    session.shows("12,345,678,901 change /registry/pods/").shows("-x2k4p");
 }

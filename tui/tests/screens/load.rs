@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossterm::event::KeyCode;
 use quorate_observe::{
     ClusterSnapshot, MethodLoad, SlowRequest, Source, Top, Usage, Value, samples,
 };
@@ -11,7 +10,7 @@ use quorate_tui::app::{Effect, Location, Message, update};
 use quorate_tui::export;
 use quorate_tui::query::{Query, SampledPrefix, WriteSample};
 
-use super::golden_file::{GoldenFile, check_other_appearances, draw};
+use super::golden_file::{GoldenFile, faults_of};
 use super::session::Session;
 
 pub fn write_sample() -> WriteSample {
@@ -109,11 +108,7 @@ fn layouts() {
         for (width, height) in [(60, 14), (80, 24), (160, 45)] {
             let mut session = Session::of(cluster.clone(), width, height).press(keys);
             golden.add(&session.app);
-            let faults = check_other_appearances(name, &mut |look| {
-                session.app.world.look = look.clone();
-                draw(&session.app, width, height)
-            });
-            assert_eq!(faults, [""; 0]);
+            assert_eq!(faults_of(name, &mut session), [""; 0]);
         }
         golden.compare(name);
     }
@@ -121,11 +116,8 @@ fn layouts() {
 
 #[test]
 fn missing_latency_is_explained() {
-    let screen = Session::new(large_reads(None), 80, 24).press("0").text();
-    assert!(
-        screen.contains("latency needs --metrics=extensive") && !screen.contains("0 ms"),
-        "{screen}"
-    );
+    let session = Session::new(large_reads(None), 80, 24).press("0");
+    session.shows("latency needs --metrics=extensive").lacks("0 ms");
 }
 
 #[test]
@@ -151,28 +143,23 @@ fn rows_lead_to_a_member_and_to_keys() {
 /// Writes are sampled every 10 s, only on etcd, and only while the load screen is displayed.
 #[test]
 fn sampling_is_rare() {
-    let samples_in_30_s = |cluster: ClusterSnapshot, keys, is_closed| {
+    let samples_in_30_s = |cluster: ClusterSnapshot, keys| {
         let mut session = Session::new(cluster.clone(), 80, 24).press(keys);
-        if is_closed {
-            update(&mut session.app, Message::Key(KeyCode::Esc.into()));
-        }
         let mut count = 0;
         for _ in 0..30 {
             session.app.world.now += Duration::from_secs(1);
             for effect in update(&mut session.app, Message::Snapshot(Arc::new(cluster.clone()))) {
                 if let Effect::Ask { query_id, question: Query::WriteSample, .. } = effect {
-                    update(
-                        &mut session.app,
-                        Message::Answer { query_id, reply: Err("failed".into()) },
-                    );
+                    let reply = Err("failed".into());
+                    update(&mut session.app, Message::Answer { query_id, reply });
                     count += 1;
                 }
             }
         }
         count
     };
-    assert_eq!(samples_in_30_s(large_reads(None), "0", false), 3);
-    assert_eq!(samples_in_30_s(large_reads(None), "0", true), 0, "closed");
-    assert_eq!(samples_in_30_s(large_reads(None), "02", false), 0, "covered");
-    assert_eq!(samples_in_30_s(quorate(), "0", false), 0);
+    assert_eq!(samples_in_30_s(large_reads(None), "0"), 3);
+    assert_eq!(samples_in_30_s(large_reads(None), "0\x1b"), 0, "closed");
+    assert_eq!(samples_in_30_s(large_reads(None), "02"), 0, "covered");
+    assert_eq!(samples_in_30_s(quorate(), "0"), 0);
 }

@@ -35,13 +35,12 @@ use std::collections::BTreeMap;
 
 use quorate_context::connection::Profile;
 use quorate_observe::{ClusterSnapshot, Value, samples};
-use quorate_tui::app::Message;
 use quorate_tui::profile_picker;
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::widgets::List;
 use ratatui::style::Color;
 
-use golden_file::{GoldenFile, check_other_appearances, draw, draw_alone, rows};
+use golden_file::{GoldenFile, check_other_appearances, compare, draw, draw_alone, faults_of};
 use scenes::{BY_KEYS, by_events};
 use session::{Session, healthy_with};
 
@@ -65,13 +64,7 @@ fn every_screen() {
         let others = by_events(width, height).into_iter().chain(transfer::scenes(width, height));
         for (name, mut session) in by_keys.into_iter().chain(others) {
             golden.entry(name).or_default().add(&session.app);
-            faults.extend(check_other_appearances(
-                &format!("{name} at {width}x{height}"),
-                &mut |look| {
-                    session.app.world.look = look.clone();
-                    draw(&session.app, width, height)
-                },
-            ));
+            faults.extend(faults_of(&format!("{name} at {width}x{height}"), &mut session));
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
@@ -120,11 +113,9 @@ fn every_state() {
         ("nine_members", nine_members()),
     ];
     for (name, cluster) in states {
-        let mut golden = GoldenFile::default();
-        for (width, height) in SIZES {
-            golden.add(&Session::of(cluster.clone(), width, height).app);
-        }
-        golden.compare(&format!("state_{name}"));
+        compare(&format!("state_{name}"), &SIZES, |width, height| {
+            Session::of(cluster.clone(), width, height)
+        });
     }
 }
 
@@ -163,7 +154,7 @@ fn resolved_finding_stays_visible() {
     let round = session.app.world.cluster.round + 1;
     let at = session.app.world.now;
     let recovered = ClusterSnapshot { round, at, ..samples::healthy() };
-    let session = session.on_reply(Message::Snapshot(recovered.into()));
+    let session = session.on_snapshot(recovered);
     let screen = session.rows();
     assert!(screen.iter().any(|row| row.contains("resolved at 03:12:08")), "{screen:#?}");
     assert!(screen[0].contains("healthy"), "{screen:#?}");
@@ -172,11 +163,9 @@ fn resolved_finding_stays_visible() {
 /// The minimum size shows all members. Below it, only the cluster status is shown.
 #[test]
 fn small_terminals() {
-    let mut golden = GoldenFile::default();
-    for (width, height) in [(60, 14), (30, 6)] {
-        golden.add(&Session::of(samples::one_down(), width, height).app);
-    }
-    golden.compare("members_small");
+    compare("members_small", &[(60, 14), (30, 6)], |width, height| {
+        Session::of(samples::one_down(), width, height)
+    });
 }
 
 /// All screens in all states, for properties that must hold everywhere.
@@ -255,7 +244,7 @@ fn the_manual_shows_the_real_screens() {
         let (width, height) = (width.parse().expect("columns"), height.parse().expect("lines"));
         let keys = keys.replace("\\n", "\n").replace("\\t", "\t");
         let session = Session::of(samples::one_down(), width, height).press(&keys);
-        let mut screenshot: Vec<String> = rows(&draw(&session.app, width, height)).collect();
+        let mut screenshot = session.rows();
         // Collapse runs of blank lines.
         screenshot.dedup_by(|line, before| line.is_empty() && before.is_empty());
         let screenshot = screenshot.join("\n");

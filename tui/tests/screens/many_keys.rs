@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use crossterm::event::KeyCode;
 use quorate_observe::samples;
 use quorate_tui::app::{Effect, Message, update};
 use quorate_tui::query::{Entry, Found, KeyRow, KeyValue, Query, Reply};
 
 use testbed::thorough;
 
-use super::golden_file::draw;
 use super::session::Session;
 
 const N_KEYS: usize = 1_000_000;
@@ -68,7 +67,7 @@ fn answer(question: &Query) -> Vec<Entry> {
 }
 
 fn press(session: &mut Session, code: KeyCode) {
-    let mut waiting = VecDeque::from([Message::Key(KeyEvent::new(code, KeyModifiers::NONE))]);
+    let mut waiting = VecDeque::from([Message::Key(code.into())]);
     while let Some(message) = waiting.pop_front() {
         for effect in update(&mut session.app, message) {
             if let Effect::Ask { query_id, question: question @ Query::Folder { .. }, .. } = &effect
@@ -85,14 +84,11 @@ fn press(session: &mut Session, code: KeyCode) {
 
 /// The keys that the screen shows.
 fn visible(session: &Session) -> Vec<usize> {
-    let (width, height) = session.app.world.size;
-    let buffer = draw(&session.app, width, height);
-    let rows = super::golden_file::rows(&buffer);
     let number = |row: String| {
         let word = row.split_whitespace().find(|word| word.len() == 7 && word.starts_with('k'))?;
         word[1..].parse().ok()
     };
-    rows.filter_map(number).collect()
+    session.rows().into_iter().filter_map(number).collect()
 }
 
 /// The worker waits before it reads a value, so a cancelled read costs the cluster nothing.

@@ -4,7 +4,7 @@ use quorate_cluster::audit::{Dated, Gap, GapKind};
 use quorate_cluster::plan::Progress;
 use quorate_host::examination::BackupService;
 use quorate_observe::{ClusterSnapshot, samples};
-use quorate_tui::app::{App, Effect, Message, Settings, World};
+use quorate_tui::app::{App, Effect, Settings, World};
 
 use super::session::Session;
 
@@ -32,10 +32,7 @@ fn the_remedy_comes_first() {
 #[test]
 fn an_open_menu_follows_the_cluster() {
     let session = open(samples::healthy()).press("aj").shows("▸ defragment");
-    session
-        .on_reply(Message::Snapshot(samples::nospace().into()))
-        .shows("reclaim space and disarm")
-        .lacks("▸ reclaim");
+    session.on_snapshot(samples::nospace()).shows("reclaim space and disarm").lacks("▸ reclaim");
 }
 
 #[test]
@@ -75,7 +72,7 @@ fn without_profile(service: BackupService) -> Session {
     cluster.audit.host.iter_mut().for_each(|host| host.backup_service = service);
     let look = super::appearance(quorate_tui::style::ThemeName::Dark, true);
     let world = World::new(Settings::new(Vec::new()), look, cluster.at);
-    Session::from(App::new(world)).on_reply(Message::Snapshot(cluster.into()))
+    Session::from(App::new(world)).on_snapshot(cluster)
 }
 
 #[test]

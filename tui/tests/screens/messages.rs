@@ -14,16 +14,13 @@ fn small() -> Session {
 #[test]
 fn long_messages_are_not_cut_off() {
     let message = format!("{}and this is the end", "a very long explanation, ".repeat(8));
-    let text = small().on_reply(Message::Notice(message.clone())).text();
-    assert!(text.contains(&message), "{text}");
+    small().on_reply(Message::Notice(message.clone())).shows(&message);
     for keys in [":key /a\n", "5", "6", "7", ":del /a\n"] {
         let mut session = small();
         session.error = Some(message.clone());
-        let text = session.press(keys).text();
-        assert!(text.contains(&message), "{keys:?}: {text}");
+        session.press(keys).shows(&message);
     }
-    let text = small().press(":write\n:edit /binary\n").text();
-    assert!(text.contains("cannot edit a binary value") && text.contains("KEY <FILE"), "{text}");
+    small().press(":write\n:edit /binary\n").shows("cannot edit a binary value").shows("KEY <FILE");
 }
 
 /// On the smallest terminal, scrolling reveals every word of a finding.
@@ -45,9 +42,7 @@ fn a_finding_can_be_read_to_its_end() {
 fn a_deleted_key_that_is_not_text_can_be_opened_and_restored() {
     let session = Session::new(samples::healthy(), 120, 40).press(":key $'/gone\\xff'\n");
     assert_eq!(session.app.screen().location(), Location::Key(b"/gone\xff".into()));
-    assert!(session.text().contains("DELETED at revision"), "{}", session.text());
-    let text = session.press("a\n").text();
-    assert!(text.contains("Plan: create /gone\\xff"), "{text}");
+    session.shows("DELETED at revision").press("a\n").shows("Plan: create /gone\\xff");
 }
 
 #[test]
@@ -55,13 +50,14 @@ fn the_diff_of_an_edit_hides_secrets() {
     let plan = |key: &str| {
         let was = KeyValue { key: key.into(), value: "hunter2".into(), ..KeyValue::default() };
         let edited = Message::Edited(Ok(Box::new(Draft { was, text: "swordfish".into() })));
-        Session::new(samples::healthy(), 80, 24).press(":write\n").on_reply(edited).text()
+        Session::healthy().press(":write\n").on_reply(edited)
     };
-    let text = plan("/app/word");
-    assert!(text.contains("CHANGES - hunter2 + swordfish IMPACT"), "{text}");
-    let text = plan("/registry/secrets/default/db");
-    assert!(text.contains("2 lines removed or added; the value is hidden"), "{text}");
-    assert!(!text.contains("hunter2") && !text.contains("swordfish"), "{text}");
+    plan("/app/word").shows("CHANGES - hunter2 + swordfish IMPACT");
+    let secret = plan("/registry/secrets/default/db");
+    secret
+        .shows("2 lines removed or added; the value is hidden")
+        .lacks("hunter2")
+        .lacks("swordfish");
 }
 
 #[test]
@@ -91,8 +87,8 @@ fn a_secret_is_hidden_under_any_prefix() {
 #[test]
 fn an_encrypted_secret_names_its_key_and_stays_hidden_after_decryption() {
     let open = ":key /kubernetes.io/secrets/default/encrypted\n";
-    let text = Session::new(samples::healthy(), 160, 45).press(open).text();
-    assert!(text.contains("(encrypted with aescbc, key k1: to decrypt it, pass"), "{text}");
+    let session = Session::new(samples::healthy(), 160, 45).press(open);
+    session.shows("(encrypted with aescbc, key k1: to decrypt it, pass");
 
     let file = tempfile::NamedTempFile::new().unwrap();
     let provider = "{aescbc: {keys: [{name: k1, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}";

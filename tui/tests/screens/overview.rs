@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_observe::{ClusterSnapshot, MemberState, Quorum, Value, samples};
 use quorate_tui::app::{Location, Message};
 
-use super::golden_file::{GoldenFile, draw, rows};
+use super::golden_file::compare;
 use super::session::{Session, healthy_with};
 
 /// A cluster whose last member has this fsync p99.
@@ -37,11 +37,11 @@ fn every_cluster_size() {
         ("nine", healthy_with(9)),
     ];
     for (name, cluster) in clusters {
-        let mut golden = GoldenFile::default();
-        for (width, height) in [(80, 24), (100, 30), (132, 40), (160, 45), (220, 60)] {
-            golden.add(&Session::of(cluster.clone(), width, height).app);
-        }
-        golden.compare(&format!("overview_{name}"));
+        compare(
+            &format!("overview_{name}"),
+            &[(80, 24), (100, 30), (132, 40), (160, 45), (220, 60)],
+            |width, height| Session::of(cluster.clone(), width, height),
+        );
     }
 }
 
@@ -73,7 +73,7 @@ fn a_survivor_shows_the_recovery_on_a_small_terminal() {
 fn a_large_terminal_is_filled() {
     for n_members in 1..=9 {
         let session = Session::new(healthy_with(n_members), 160, 45);
-        let screen: Vec<String> = rows(&draw(&session.app, 160, 45)).collect();
+        let screen = session.rows();
         assert!(screen[2..43].iter().all(|row| row.chars().count() == 160), "{screen:#?}");
         let text = session.text();
         assert!((1..=n_members).all(|n| text.contains(&format!("● n{n} "))), "{screen:#?}");
@@ -101,7 +101,7 @@ fn values_are_rated_by_the_rules() {
 fn skipped_checks_are_next_to_the_status_and_one_key_away() {
     let session = Session::new(samples::etcd_3_4(), 80, 24);
     let skipped = session.app.world.report.not_checked.clone();
-    let screen: Vec<String> = rows(&draw(&session.app, 80, 24)).collect();
+    let screen = session.rows();
     assert!(screen[1].contains(" checks incomplete: press u"), "{screen:#?}");
     let text = Session::new(samples::etcd_3_4(), 160, 45).press("6u").text();
     for check in skipped {

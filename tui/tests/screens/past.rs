@@ -16,7 +16,7 @@ use quorate_tui::query::{Query, Reply};
 use quorate_tui::style::ThemeName;
 use serde_json::json;
 
-use super::golden_file::{GoldenFile, check_other_appearances, draw, rows};
+use super::golden_file::{GoldenFile, draw, faults_of, rows};
 use super::session::{self, SECRET_KEY, Session};
 
 const OWN: &str = "ef37ad9dc622a7c4";
@@ -181,12 +181,7 @@ fn layouts() {
         let mut golden = GoldenFile::default();
         for mut session in [small, large] {
             golden.add(&session.app);
-            let (width, height) = session.app.world.size;
-            let faults = check_other_appearances(name, &mut |look| {
-                session.app.world.look = look.clone();
-                draw(&session.app, width, height)
-            });
-            assert_eq!(faults, [""; 0]);
+            assert_eq!(faults_of(name, &mut session), [""; 0]);
             for (width, height) in [(1, 1), (60, 14), (61, 15), (97, 25)] {
                 draw(&session.app, width, height);
             }
@@ -212,14 +207,6 @@ fn every_screen_says_whether_it_is_live() {
     }
 }
 
-/// The last query about the past.
-fn asked(session: &Session) -> Option<&PastQuery> {
-    session.effects.iter().rev().find_map(|effect| match effect {
-        Effect::AskPast { query, .. } => Some(query),
-        _ => None,
-    })
-}
-
 #[test]
 fn times_reach_the_agent() {
     for (keys, expected) in [
@@ -231,7 +218,7 @@ fn times_reach_the_agent() {
         ("b\ngh\n", format!("--time=2026-03-14T02:00:07Z --cluster-id={OWN}.2")),
         ("b\tj\tj\n", "20260311T015207Z-700000-0123abcd".into()),
     ] {
-        let session = live((80, 24)).press(keys);
+        let session = Session::healthy().press(keys);
         let fetched = session.effects.iter().find_map(|effect| match effect {
             Effect::AskPast { query: PastQuery::Fetch { state, .. }, .. } => {
                 Some(state.arguments().join(" "))
@@ -243,13 +230,9 @@ fn times_reach_the_agent() {
 }
 
 fn planned(keys: &str) -> KeyRestore {
-    match asked(&live((80, 24)).press(OPEN).press(keys)) {
-        Some(PastQuery::Plan { restore, .. }) => match &**restore {
-            Restore::Keys(restore) => *restore.clone(),
-            other => panic!("{other:?}"),
-        },
-        other => panic!("{keys:?} planned nothing: {other:?}"),
-    }
+    let session = Session::healthy().press(OPEN).press(keys);
+    let Restore::Keys(restore) = session.planned() else { panic!("{keys:?}") };
+    *restore.clone()
 }
 
 #[test]
@@ -274,7 +257,7 @@ fn a_restore_has_the_usual_guards() {
     let restores = |session: Session| {
         session.effects.iter().any(|effect| matches!(effect, Effect::Restore { .. }))
     };
-    let plan = |keys: &str| live((80, 24)).press(OPEN).press(keys);
+    let plan = |keys: &str| Session::healthy().press(OPEN).press(keys);
     assert!(restores(plan(":write\n:restore-keys /app/\n").see_and_press("y")));
     assert!(!restores(plan(":restore-keys /app/\n").see_and_press("y")), "read-only");
     assert!(!restores(plan(":write\n:restore-keys /app/\ny")), "the plan was not drawn");
@@ -288,7 +271,7 @@ fn a_restore_has_the_usual_guards() {
     assert!(plan(":write\n:restore-keys ''\n").text().contains("the prefix is empty"));
     let foreign = |flag: &str| {
         let state = state(99, Agent::of_profile(&[]), "73841b4a9097c907.1");
-        let session = replying(live((80, 24)), PastReply::Opened(state.into()), OPEN);
+        let session = replying(Session::healthy(), PastReply::Opened(state.into()), OPEN);
         session.press(&format!(":write\n:restore-keys /app/ {flag}\n")).see_and_press("y")
     };
     assert!(!restores(foreign("")) && restores(foreign("--allow-other-cluster")));
@@ -316,20 +299,14 @@ fn a_time_that_was_not_recorded_only_creates_keys() {
 /// Cancelling a query, a plan or a state makes the worker release it.
 #[test]
 fn abandoned_work_is_released() {
-    let last_query_id = |session: &Session| {
-        session.effects.iter().rev().find_map(|effect| match effect {
-            Effect::AskPast { query_id, .. } => Some(*query_id),
-            _ => None,
-        })
-    };
-    let opened = || live((80, 24)).press(OPEN);
+    let opened = || Session::healthy().press(OPEN);
     for session in [
-        replying(live((80, 24)), busy(), OPEN),
-        replying(live((80, 24)), busy(), "b"),
+        replying(Session::healthy(), busy(), OPEN),
+        replying(Session::healthy(), busy(), "b"),
         replying(opened(), busy(), "w"),
         opened().press(":restore-keys /app/\n"),
     ] {
-        let forget = Effect::Forget(last_query_id(&session).expect("a query"));
+        let forget = Effect::Forget(session.last_past_query().expect("a query").0);
         assert!(!session.effects.contains(&forget));
         assert!(session.press("\x1b").effects.contains(&forget));
     }
@@ -359,7 +336,7 @@ fn neither_the_past_nor_a_file_can_be_changed() {
         );
     }
     for line in &lines[1..5] {
-        let session = live((80, 24)).press(OPEN).press(":write\n").press(line).press("\n");
+        let session = Session::healthy().press(OPEN).press(":write\n").press(line).press("\n");
         assert!(session.text().contains("the past cannot be changed"), "{line}");
     }
     let session = file((80, 24)).press("0123456789btwpa");

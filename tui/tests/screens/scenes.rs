@@ -4,7 +4,7 @@ use quorate_cluster::plan::Progress;
 use quorate_observe::samples;
 use quorate_tui::actions::LoggedState::{Begun, Done};
 use quorate_tui::actions::{Entry, Head, Interrupted};
-use quorate_tui::app::{Message, Playing};
+use quorate_tui::app::Playing;
 
 use super::session::Session;
 
@@ -57,9 +57,9 @@ pub const BY_KEYS: [(&str, &str); 42] = [
 /// Scenes that also need external events.
 pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Session)> {
     let healthy = || Session::of(samples::healthy(), width, height).press(":write\n");
+    let done = |step, text: &str| Progress::Done { step, text: text.into(), revision: None };
     let defragmenting = || {
         let session = healthy().press(":defrag\n").see_and_press("y");
-        let done = |step, text: &str| Progress::Done { step, text: text.into(), revision: None };
         session.act(&[
             Progress::Begun { step: 0 },
             done(0, "defragmented"),
@@ -75,7 +75,6 @@ pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Session)> {
     let replacing = || {
         let session = Session::of(samples::one_down(), width, height).press(":write\n");
         let session = session.press(":member-replace n3 n4 http://10.0.0.4:2380\n");
-        let done = |step, text: &str| Progress::Done { step, text: text.into(), revision: None };
         let text = "start it with an empty data directory".to_owned();
         session.see_and_press("prod-eu\n").act(&[
             done(0, "removed"),
@@ -104,10 +103,7 @@ pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Session)> {
         ("done", put()),
         ("put_back", put().press("a")),
         ("protected", protected.press(":write\nprod")),
-        (
-            "interrupted",
-            interrupted.on_reply(Message::Snapshot(samples::healthy().into())).press("2\n"),
-        ),
+        ("interrupted", interrupted.on_snapshot(samples::healthy()).press("2\n")),
         ("replay", replay),
         ("note", note),
         ("not_checked", Session::of(samples::etcd_3_4(), width, height).press("u")),

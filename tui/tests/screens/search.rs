@@ -1,6 +1,5 @@
 //! Searching keys and values, and completing keys.
 
-use quorate_observe::samples;
 use quorate_tui::app::Effect;
 use quorate_tui::commands::PartialKey;
 use quorate_tui::past::Origin;
@@ -24,13 +23,9 @@ pub fn matches(text: &str) -> Matches {
     }
 }
 
-fn healthy() -> Session {
-    Session::new(samples::healthy(), 80, 24)
-}
-
 #[test]
 fn a_folder_that_was_found_opens() {
-    healthy()
+    Session::healthy()
         .press("4/kube\n")
         .shows("▸ /registry/configmaps/kube-system/")
         .press("\n")
@@ -41,8 +36,10 @@ fn a_folder_that_was_found_opens() {
 
 #[test]
 fn esc_stops_a_search_and_then_returns_to_the_tree() {
-    let session =
-        healthy().press("4j\n/slow\n").shows("4 found so far, 50% searched").lacks("events/");
+    let session = Session::healthy()
+        .press("4j\n/slow\n")
+        .shows("4 found so far, 50% searched")
+        .lacks("events/");
     let cancel = session.effects.iter().rev().find_map(|effect| match effect {
         Effect::Ask { query_id, question: Query::Search { .. }, .. } => {
             Some(Effect::Forget(*query_id))
@@ -58,13 +55,13 @@ fn esc_stops_a_search_and_then_returns_to_the_tree() {
 
 #[test]
 fn the_marks_of_the_tree_do_not_apply_to_matches() {
-    let session = healthy().press("4 /kube\na").shows("browse only this prefix");
+    let session = Session::healthy().press("4 /kube\na").shows("browse only this prefix");
     session.press("\x1b\x1ba").shows("1 marked");
 }
 
 #[test]
 fn a_value_is_searched_as_in_less() {
-    let (mut session, filler) = (healthy(), "filler\n".repeat(40));
+    let (mut session, filler) = (Session::healthy(), "filler\n".repeat(40));
     // The third match starts in one row, and ends in the next.
     let wrapped = format!("{} the image third", "x".repeat(70));
     session.values =
@@ -80,7 +77,7 @@ fn a_value_is_searched_as_in_less() {
 
 #[test]
 fn a_search_reveals_nothing_of_a_hidden_value() {
-    healthy()
+    Session::healthy()
         .press(&format!(":key {SECRET_KEY}\n/hunter\n"))
         .lacks("match")
         .press("x")
@@ -89,7 +86,7 @@ fn a_search_reveals_nothing_of_a_hidden_value() {
 
 #[test]
 fn tab_lists_the_keys_and_takes_the_selected_one() {
-    healthy()
+    Session::healthy()
         .press(":keys /registry/\t")
         .shows("events/ 74,870 keys")
         .press("\t")

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use crossterm::event::KeyCode;
 use quorate_cluster::plan::Progress;
 use quorate_keyspace::usage::{Breakdown, LargeKey, Node, Part, Size, Usage, VersionedKey};
 use quorate_observe::{ClusterSnapshot, MemberId, Quorum, Value, samples};
 use quorate_tui::app::{App, Effect, Message, Settings, World, update};
-use quorate_tui::past::PastReply;
+use quorate_tui::past::{PastQuery, PastReply, Restore};
 use quorate_tui::query::{
     Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, Matches,
     PrefixPart, PrefixSize, Query, Reply, Role, User, WatchUpdate,
@@ -52,6 +52,11 @@ impl Session {
     /// A session that saw a healthy cluster for a while, and then `cluster`.
     pub fn of(cluster: ClusterSnapshot, width: u16, height: u16) -> Self {
         Self::after(ROUNDS, cluster, width, height)
+    }
+
+    /// A healthy cluster on a small terminal.
+    pub fn healthy() -> Self {
+        Self::new(samples::healthy(), 80, 24)
     }
 
     /// A session that has just begun.
@@ -124,17 +129,26 @@ impl Session {
         self.effects.iter().rev().find_map(id).expect("a query")
     }
 
+    /// The latest query about the past, and its ID.
+    pub fn last_past_query(&self) -> Option<(u64, &PastQuery)> {
+        self.effects.iter().rev().find_map(|effect| match effect {
+            Effect::AskPast { query_id, query, .. } => Some((*query_id, query)),
+            _ => None,
+        })
+    }
+
+    /// The restore that the latest query about the past plans.
+    #[track_caller]
+    pub fn planned(&self) -> &Restore {
+        match self.last_past_query() {
+            Some((_, PastQuery::Plan { restore, .. })) => restore,
+            other => panic!("nothing was planned: {other:?}"),
+        }
+    }
+
     /// Presses keys, with a newline as Enter. Queries are answered immediately.
     pub fn press(mut self, keys: &str) -> Self {
-        for key in keys.chars() {
-            let code = match key {
-                '\n' => KeyCode::Enter,
-                '\t' => KeyCode::Tab,
-                '\x1b' => KeyCode::Esc,
-                letter => KeyCode::Char(letter),
-            };
-            self.send(Message::Key(KeyEvent::new(code, KeyModifiers::NONE)));
-        }
+        key_presses(keys).for_each(|message| self.send(message));
         self
     }
 
@@ -142,6 +156,10 @@ impl Session {
     pub fn on_reply(mut self, message: Message) -> Self {
         self.send(message);
         self
+    }
+
+    pub fn on_snapshot(self, cluster: ClusterSnapshot) -> Self {
+        self.on_reply(Message::Snapshot(cluster.into()))
     }
 
     /// Reports progress for the latest action.
@@ -211,6 +229,16 @@ impl Session {
             }
         }
     }
+}
+
+pub fn key_presses(keys: &str) -> impl Iterator<Item = Message> {
+    let code = |key| match key {
+        '\n' => KeyCode::Enter,
+        '\t' => KeyCode::Tab,
+        '\x1b' => KeyCode::Esc,
+        letter => KeyCode::Char(letter),
+    };
+    keys.chars().map(move |key| Message::Key(code(key).into()))
 }
 
 /// A healthy cluster with members `n1`, `n2` and so on.

@@ -12,14 +12,7 @@ use quorate_tui::past::{
 use super::session::Session;
 
 fn after(keys: &str) -> Session {
-    Session::new(samples::healthy(), 80, 24).press(keys)
-}
-
-fn last_query(session: &Session) -> Option<&PastQuery> {
-    session.effects.iter().rev().find_map(|effect| match effect {
-        Effect::AskPast { query, .. } => Some(query),
-        _ => None,
-    })
+    Session::healthy().press(keys)
 }
 
 pub fn scenes(width: u16, height: u16) -> Vec<(&'static str, Session)> {
@@ -47,8 +40,8 @@ pub fn scenes(width: u16, height: u16) -> Vec<(&'static str, Session)> {
 
 #[test]
 fn e_exports_the_marked_rows_or_the_selected_one() {
-    let exported = |keys| match last_query(&after(keys)) {
-        Some(PastQuery::Export(export)) => export.selection.clone(),
+    let exported = |keys| match after(keys).last_past_query() {
+        Some((_, PastQuery::Export(export))) => export.selection.clone(),
         other => panic!("{other:?}"),
     };
     assert_eq!(exported(":keys /registry/\ne").describe(), "/registry/configmaps/*");
@@ -68,9 +61,7 @@ fn a_change_that_wrote_nothing_offers_no_undo() {
     };
     stopped("stopped with 1 key to go").shows("not every key was written a undo this change");
     let session = stopped(NOTHING_WRITTEN).shows("nothing was written Esc close").press("a");
-    assert!(
-        matches!(last_query(&session), Some(PastQuery::Plan { restore, .. }) if matches!(**restore, Restore::Transfer(_)))
-    );
+    assert!(matches!(session.planned(), Restore::Transfer(_)));
 }
 
 #[test]
@@ -82,8 +73,7 @@ fn new_names_follow_mv() {
         (":keys /registry/\n  :rename /c/\n", "/registry/", "/c/"),
     ] {
         let session = after(line);
-        let Some(PastQuery::Plan { restore, .. }) = last_query(&session) else { panic!("{line}") };
-        let Restore::Transfer(keys) = &**restore else { panic!("{line}") };
+        let Restore::Transfer(keys) = session.planned() else { panic!("{line}") };
         let Transfer::Rename(names) = &keys.transfer else { panic!("{line}") };
         assert_eq!((&names.from[..], &names.to[..]), (from.as_bytes(), to.as_bytes()));
     }

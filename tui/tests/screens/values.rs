@@ -54,20 +54,15 @@ fn run_jobs(mut session: Session) -> (Session, usize) {
     (session, n_jobs)
 }
 
-fn assert_shows(session: &Session, text: &str) {
-    assert!(session.text().contains(text), "{text:?} is missing: {:#?}", session.rows());
-}
-
 #[test]
 fn stepping_back_in_a_diff_loads_the_previous_version() {
-    assert_shows(&opened(&[b"c", b"b", b"a"], (80, 24)).press("\t["), "DIFF 1 → 2");
+    opened(&[b"c", b"b", b"a"], (80, 24)).press("\t[").shows("DIFF 1 → 2");
 }
 
 #[test]
 fn a_key_opened_at_a_compacted_revision_stops_loading() {
     // The revisions that the watch screen lists are compacted.
-    let session = Session::new(samples::healthy(), 80, 24).press("5j\n");
-    assert_shows(&session, "older versions are compacted");
+    Session::healthy().press("5j\n").shows("older versions are compacted");
 }
 
 #[test]
@@ -81,14 +76,12 @@ fn a_large_value_is_formatted_once_and_in_the_background() {
     ];
     for (value, end) in values {
         // Keys are answered while the job has not even started.
-        let session = opened(&[&value], (80, 24)).press("jjv?\x1b");
-        assert_shows(&session, "formatting the value");
+        let session = opened(&[&value], (80, 24)).press("jjv?\x1b").shows("formatting the value");
         let (session, n_jobs) = run_jobs(session);
         assert_eq!(n_jobs, 1);
         let session = session.see_and_press("jjkGg?\x1b:theme light\nG");
-        let session = session.on_reply(Message::Snapshot(samples::healthy().into()));
-        assert_shows(&session, end);
-        assert_eq!(run_jobs(session).1, 0);
+        let session = session.on_snapshot(samples::healthy());
+        assert_eq!(run_jobs(session.shows(end)).1, 0);
     }
 }
 
@@ -96,15 +89,13 @@ fn a_large_value_is_formatted_once_and_in_the_background() {
 fn outdated_renderings_are_neither_shown_nor_queued() {
     let [new, old] = ["new\n", "old\n"].map(|line| line.repeat(5_000).into_bytes());
     let (session, _) = run_jobs(opened(&[&new, &old], (80, 24)));
-    let session = session.press("[");
-    assert!(!session.text().contains("new"), "{}", session.text());
+    let session = session.press("[").lacks("new");
     let (session, n_jobs) = run_jobs(session.press("][][][]\t"));
     assert_eq!(n_jobs, 2, "the one that was running, and the last one");
-    assert_shows(&session, "- old");
+    let session = session.shows("- old");
     // While the window is resized, the previous rows stay.
     let resize = |session: Session, width| session.on_reply(Message::Resized(width, 24));
-    let session = (81..90).fold(session, resize);
-    assert_shows(&session, "- old");
+    let session = (81..90).fold(session, resize).shows("- old");
     assert_eq!(run_jobs(session).1, 2);
 }
 
@@ -117,27 +108,23 @@ fn a_large_secret_does_not_leak_while_it_is_formatted() {
     let (session, _) = run_jobs(opened(&[secret.as_bytes()], (80, 24)).press("Ce"));
     let session = session.press("Ce");
     assert!(session.copied.is_empty() && session.written.is_empty());
-    assert_shows(&session, "value hidden");
-    assert_shows(&session.press("x"), "hunter");
+    session.shows("value hidden").press("x").shows("hunter");
 }
 
 #[test]
 fn a_difference_in_the_truncated_part_is_not_called_invisible() {
     let [new, old] = ["a", "b"].map(|end| ("x".repeat(300_000) + end).into_bytes());
     let (session, _) = run_jobs(opened(&[&new, &old], (80, 24)).press("\t"));
-    assert_shows(&session, "The stored bytes differ, but this view does not show how.");
+    session.shows("The stored bytes differ, but this view does not show how.");
 }
 
 #[test]
 fn a_plan_shows_the_start_of_a_large_value_and_copies_all_of_it() {
     let old = "x".repeat(100_000);
     let session = opened(&[b"new", old.as_bytes()], (80, 24)).press(":write\n:put-back /a 1\n");
-    let session =
-        session.on_reply(Message::Snapshot(samples::healthy().into())).see_and_press("Gc");
-    assert_shows(&session, "Plan: write /a, 100000 bytes");
-    assert!(!session.text().contains("(changed)") && session.copied[0].contains(&old));
-    let session = session.press("G");
-    assert_shows(&session, "KiB more; copy the commands");
-    let session = session.on_reply(Message::Snapshot(samples::nospace().into()));
-    assert_shows(&session, "BLOCKED: alarm NOSPACE");
+    let session = session.on_snapshot(samples::healthy()).see_and_press("Gc");
+    let session = session.shows("Plan: write /a, 100000 bytes").lacks("(changed)");
+    assert!(session.copied[0].contains(&old));
+    let session = session.press("G").shows("KiB more; copy the commands");
+    session.on_snapshot(samples::nospace()).shows("BLOCKED: alarm NOSPACE");
 }

@@ -6,7 +6,7 @@ use quorate_tui::style::ThemeName;
 use unicode_width::UnicodeWidthStr;
 
 use super::appearance;
-use super::golden_file::GoldenFile;
+use super::golden_file::compare;
 use super::scenes::BY_KEYS;
 use super::session::Session;
 
@@ -32,11 +32,9 @@ fn layouts() {
     for (name, keys) in
         [("members", ""), ("charts", ":charts fsync\n"), ("menu", "Ga"), ("keys", CITIES)]
     {
-        let mut golden = GoldenFile::default();
-        for (width, height) in [(80, 24), (160, 45)] {
-            golden.add(&Session::of(cluster(), width, height).press(keys).app);
-        }
-        golden.compare(&format!("wide_{name}"));
+        compare(&format!("wide_{name}"), &[(80, 24), (160, 45)], |width, height| {
+            Session::of(cluster(), width, height).press(keys)
+        });
     }
 }
 
