@@ -62,9 +62,13 @@ pub struct OptionalStoreFlags {
 }
 
 /// The fields of [`S3Options`] that `setup` decides.
+#[derive(Clone, Default)]
 pub struct ServiceAccess {
+    /// The operator has given the service AWS credentials or a profile by hand.
     pub reads_aws_settings: bool,
+    /// Why the keys that are at hand cannot be used for the store.
     pub unused_keys: Option<String>,
+    /// Where this run has the S3 key from. `None` if it keeps the saved one.
     pub key_origin: Option<KeyOrigin>,
 }
 

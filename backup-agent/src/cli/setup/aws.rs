@@ -40,7 +40,7 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
     }
     let lasting = aws.keys.clone().filter(|found| found.session_token.is_none());
     if given_file.is_some() {
-        dialogue.key_origin = given_file;
+        dialogue.s3.key_origin = given_file;
         return Ok(());
     }
     // Like the saved key, its successor is only for the saved endpoint.
@@ -50,7 +50,7 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
     match lasting.or(rotated) {
         Some(FoundKeys { keys, origin, .. }) => dialogue.set_keys(&keys, origin)?,
         None if dialogue.settings.get(Flag::S3AccessKeyIdFile).is_none() => {
-            dialogue.unused_keys = why_unusable(&aws)
+            dialogue.s3.unused_keys = why_unusable(&aws)
         }
         None => why_unusable(&aws).into_iter().for_each(|reason| {
             dialogue.report.line(format!("Keeping the saved key: {reason}."));
@@ -118,7 +118,7 @@ pub(super) async fn record_profile(dialogue: &mut Dialogue) -> Result<()> {
     let (file, has_key) =
         (on_host(PROFILE_FILE), dialogue.settings.get(Flag::S3AccessKeyIdFile).is_some());
     let changes = &mut dialogue.report.changes;
-    match &dialogue.key_origin {
+    match &dialogue.s3.key_origin {
         Some(KeyOrigin::Profile(name)) if has_key => {
             let found = AwsSettings::of_profile(&Environment::current(), name).await.keys;
             found.map_or(Ok(()), |found| {

@@ -40,9 +40,9 @@ struct Change {
 }
 
 impl Changes {
-    /// Plans to create or replace a file, or to remove it if `new` is `None`.
-    pub fn write(&mut self, path: PathBuf, new: Option<String>) -> Result<()> {
-        self.add(path, new, None, |old, new| diff(old.unwrap_or_default(), new))
+    /// Plans to create or replace a file.
+    pub fn write(&mut self, path: PathBuf, new: String) -> Result<()> {
+        self.add(path, Some(new), None, diff)
     }
 
     /// Like [`Self::write`], but shows only the lines that differ from `base`.
@@ -80,7 +80,7 @@ impl Changes {
         path: PathBuf,
         new: Option<String>,
         mode: Option<u32>,
-        describe: impl FnOnce(Option<&str>, &str) -> Vec<String>,
+        describe: impl FnOnce(&str, &str) -> Vec<String>,
     ) -> Result<()> {
         // Two settings may name the same file.
         if self.0.iter().any(|change| change.path == path) {
@@ -90,7 +90,8 @@ impl Changes {
         let old_mode =
             fs::metadata(&path).ok().map(|metadata| metadata.permissions().mode() & 0o777);
         if old != new || (mode.is_some() && mode != old_mode) {
-            let diff = describe(old.as_deref(), new.as_deref().unwrap_or_default());
+            let diff =
+                describe(old.as_deref().unwrap_or_default(), new.as_deref().unwrap_or_default());
             let mode = mode.or(old_mode).unwrap_or(PUBLIC_MODE);
             let action = match (&old, &new) {
                 (None, _) => "create",

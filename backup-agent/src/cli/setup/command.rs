@@ -18,6 +18,7 @@ use super::{
     aws, cluster, cluster_files, daemon_set, environment, files, notify, plan, store, systemd,
     v2_keys,
 };
+use crate::cli::flags::ServiceAccess;
 use crate::cli::run::{OPTIONAL_JOBS, RunSettings, is_off};
 use crate::cli::service::{has_own_aws_settings, on_host};
 
@@ -90,7 +91,7 @@ impl SetupCommand {
         let service = read_service()?;
         environment::adopt_saved(&service)?;
         let mut dialogue = self.dialogue(Settings::of_service(&service)?, ui, context)?;
-        dialogue.has_own_aws_settings = has_own_aws_settings(&service);
+        dialogue.s3.reads_aws_settings = has_own_aws_settings(&service);
         policy::check_schedules(&dialogue.settings)?;
         let webhook = notify::configure(&mut dialogue)?;
         Box::pin(cluster::configure(&mut dialogue)).await?;
@@ -149,9 +150,7 @@ impl SetupCommand {
             is_dry_run: self.flags.dry_run,
             member: None,
             has_v2_keys: false,
-            key_origin: None,
-            unused_keys: None,
-            has_own_aws_settings: false,
+            s3: ServiceAccess::default(),
             removes_webhook: false,
             report: Report::new(ui, self.flags.verbose),
             place: context.place.clone(),

@@ -123,12 +123,7 @@ fn reopen_store_questions(dialogue: &mut Dialogue) -> Result<()> {
 }
 
 async fn ask_store(dialogue: &mut Dialogue) -> Result<()> {
-    dialogue.ask(Flag::Store, "Store for the backups (s3://BUCKET/PREFIX)", None)?;
-    let Some(urls) = dialogue.settings.get(Flag::Store).map(str::to_owned) else {
-        return Err(BackupError::configuration("no store is set", "Pass --store URL."));
-    };
-    // An invalid answer must not become the default.
-    dialogue.settings.set(Flag::Store, "");
+    let urls = store::ask_urls(dialogue, "Store for the backups (s3://BUCKET/PREFIX)")?;
     let stores: StoreList = urls.parse()?;
     if stores.directories().next().is_some() && dialogue.saved.get(Flag::Store) != Some(&urls) {
         return Err(BackupError::configuration(
@@ -140,7 +135,7 @@ async fn ask_store(dialogue: &mut Dialogue) -> Result<()> {
     aws::adopt(dialogue).await?;
     store::ask_s3(dialogue)?;
     if dialogue.settings.get(Flag::S3AccessKeyIdFile).is_none() {
-        if let Some(reason) = dialogue.unused_keys.clone() {
+        if let Some(reason) = dialogue.s3.unused_keys.clone() {
             dialogue.report.line(format!("! No key is used: {reason}."));
         }
         // Whoever applies these manifests creates the Secret separately.

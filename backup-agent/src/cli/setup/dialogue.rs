@@ -29,12 +29,7 @@ pub(super) struct Dialogue {
     /// The cluster's member on this host.
     pub member: Option<LocalMember>,
     pub has_v2_keys: bool,
-    /// Where this run has the S3 key from. `None` if it keeps the saved one.
-    pub key_origin: Option<KeyOrigin>,
-    /// Why the keys that are at hand cannot be used for the store.
-    pub unused_keys: Option<String>,
-    /// The operator has given the service AWS credentials or a profile by hand.
-    pub has_own_aws_settings: bool,
+    pub s3: ServiceAccess,
     pub removes_webhook: bool,
     pub report: Report,
     pub place: Place,
@@ -45,9 +40,13 @@ pub(super) struct Dialogue {
 }
 
 impl Dialogue {
+    pub fn may_ask(&self, flag: Flag) -> bool {
+        self.is_interactive && self.given.get(flag).is_none()
+    }
+
     /// Asks for a setting, with its current value as the default, or else `fallback`. The answer `none` unsets the setting.
     pub fn ask(&mut self, flag: Flag, question: &str, fallback: Option<&str>) -> Result<()> {
-        if self.is_interactive && self.given.get(flag).is_none() {
+        if self.may_ask(flag) {
             let default = self.settings.get(flag).or(fallback);
             let answer = self.report.ui.ask(question, default).ok_or(BackupError::Cancelled)?;
             let answer = quorate_input::tidy(&answer).value;
@@ -58,7 +57,7 @@ impl Dialogue {
 
     /// Like [`Self::ask`], for a question that `recover` asks too.
     pub fn ask_shared(&mut self, question: &Question) -> Result<()> {
-        if self.is_interactive && self.given.get(question.flag).is_none() {
+        if self.may_ask(question.flag) {
             let answer = question.ask(&self.report.ui, self.settings.get(question.flag))?;
             self.settings.set(question.flag, answer.unwrap_or_default());
         }
@@ -67,13 +66,11 @@ impl Dialogue {
 
     /// Asks whether to turn on what `flag` enables. With yes, it keeps its value or gets `value`.
     pub fn offer(&mut self, flag: Flag, question: &str, value: &str) -> Result<()> {
-        if self.is_interactive && self.given.get(flag).is_none() {
+        if self.may_ask(flag) {
             let value =
                 self.settings.get(flag).filter(|it| !is_off(it)).unwrap_or(value).to_owned();
-            self.settings.set(
-                flag,
-                if ask_yes_or_no(&self.report.ui, question, Some("yes"))? { &value } else { "" },
-            );
+            let is_wanted = ask_yes_or_no(&self.report.ui, question, Some("yes"))?;
+            self.settings.set(flag, if is_wanted { &value } else { "" });
         }
         Ok(())
     }
@@ -87,19 +84,15 @@ impl Dialogue {
     }
 
     pub fn set_keys(&mut self, keys: &AccessKeys, origin: KeyOrigin) -> Result<()> {
-        (self.key_origin, self.unused_keys) = (Some(origin), None);
+        self.s3.key_origin = Some(origin);
+        self.s3.unused_keys = None;
         self.set_secret(Flag::S3AccessKeyIdFile, &keys.id)?;
         self.set_secret(Flag::S3SecretAccessKeyFile, &keys.secret)
     }
 
     /// Opens the store of `settings` as the service will.
     pub async fn open_store(&self, settings: &Settings) -> Result<Arc<dyn SnapshotStore>> {
-        let access = ServiceAccess {
-            reads_aws_settings: self.has_own_aws_settings,
-            unused_keys: self.unused_keys.clone(),
-            key_origin: self.key_origin.clone(),
-        };
-        settings.parse::<StoreFlags>()?.open_as_service(access).await
+        settings.parse::<StoreFlags>()?.open_as_service(self.s3.clone()).await
     }
 
     /// Prints the error, and marks `flags` to be asked for again. Returns the error if prompts are disabled.

@@ -116,10 +116,10 @@ fn plan_units(
     }
     if is_old {
         let file = unit_file(&format!("{UNIT}.d/old-systemd.conf"));
-        changes.write(file, Some(with_program(old_systemd::DROP_IN)))?;
+        changes.write(file, with_program(old_systemd::DROP_IN))?;
     }
-    changes.write(on_host(sandbox::DROP_IN), Some(drop_in(loaded, access, is_old)))?;
-    let [path, service] = renewal_units(loaded).map(Some);
+    changes.write(on_host(sandbox::DROP_IN), drop_in(loaded, access, is_old))?;
+    let [path, service] = renewal_units(loaded);
     changes.write(unit_file(&format!("{RENEWAL_UNIT}.path")), path)?;
     changes.write(unit_file(&format!("{RENEWAL_UNIT}.service")), service)
 }
@@ -129,7 +129,7 @@ fn save_member(changes: &mut Changes, member: Option<&LocalMember>) -> Result<()
     // A member that is stopped now may only be undetected, so an earlier copy stays.
     let Some(member) = member else { return Ok(()) };
     let json = serde_json::to_string_pretty(member).expect("settings are plain data");
-    changes.write(saved_file(), Some(json + "\n"))
+    changes.write(saved_file(), json + "\n")
 }
 
 /// The service's environment. A file with a dedicated credential gets no variable.

@@ -44,7 +44,7 @@ pub(super) async fn ask(dialogue: &mut Dialogue) -> Result<()> {
     let saved = dialogue.saved.get(Flag::NotifyUrlFile).map(Path::new);
     // A file that the operator has configured by hand is not ours to remove.
     let is_ours = saved.is_none_or(|file| file == on_host(NOTIFY_URL_FILE));
-    if !dialogue.is_interactive || dialogue.given.get(Flag::NotifyUrlFile).is_some() || !is_ours {
+    if !dialogue.may_ask(Flag::NotifyUrlFile) || !is_ours {
         return Ok(());
     }
     let current = if saved.is_some() { UNCHANGED } else { NONE };

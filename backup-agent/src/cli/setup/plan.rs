@@ -49,7 +49,7 @@ fn endpoint(dialogue: &Dialogue, options: &S3Options) -> String {
     let has_common_key = |(id_file, _): &(std::path::PathBuf, _)| {
         id_file.to_str() == dialogue.settings.get(Flag::S3AccessKeyIdFile)
     };
-    let key = match (&options.key_files, &dialogue.key_origin) {
+    let key = match (&options.key_files, &dialogue.s3.key_origin) {
         (None, _) if dialogue.place.workload().is_some() => "the nodes' role".to_owned(),
         (None, _) => "this host's role".to_owned(),
         (Some(files), _) if !has_common_key(files) => format!("the key in {}", files.0.display()),

@@ -110,9 +110,7 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     };
     match prepared {
         // Backups are more urgent than drills, and the operator has typed the answers for them.
-        Err(error)
-            if dialogue.is_interactive && dialogue.given.get(Flag::DrillSchedule).is_none() =>
-        {
+        Err(error) if dialogue.may_ask(Flag::DrillSchedule) => {
             dialogue.settings.set(Flag::DrillSchedule, "");
             dialogue.report.warn(format!(
                 "{error}, so they stay off.\n  {}",

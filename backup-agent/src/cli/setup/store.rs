@@ -91,16 +91,11 @@ pub(super) fn ask_encryption(dialogue: &mut Dialogue) -> Result<()> {
 
 async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Result<Vec<PathBuf>> {
     let question = "Store for the backups (s3://BUCKET/PREFIX or /DIRECTORY)";
-    dialogue.ask(Flag::Store, question, None)?;
-    let Some(mut urls) = dialogue.settings.get(Flag::Store).map(str::to_owned) else {
-        return Err(BackupError::configuration("no store is set", "Pass --store URL."));
-    };
+    let mut urls = ask_urls(dialogue, question)?;
     // Save a path as a URL, because earlier versions of the agent accept only URLs.
     if urls.starts_with('/') {
         urls = format!("file://{urls}");
     }
-    // An invalid answer must not become the default.
-    dialogue.settings.set(Flag::Store, "");
     let stores: StoreList = urls.parse()?;
     let directories: Vec<_> = stores.directories().cloned().collect();
     // Earlier warnings were about a store that has been rejected.
@@ -123,6 +118,14 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
     Ok(directories)
 }
 
+/// Leaves the setting empty until the caller has checked the answer, because an invalid one must not become the default.
+pub(super) fn ask_urls(dialogue: &mut Dialogue, question: &str) -> Result<String> {
+    dialogue.ask(Flag::Store, question, None)?;
+    let urls = dialogue.settings.get(Flag::Store).map(str::to_owned);
+    dialogue.settings.set(Flag::Store, "");
+    urls.ok_or_else(|| BackupError::configuration("no store is set", "Pass --store URL."))
+}
+
 pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     dialogue.ask_shared(&ENDPOINT)?;
     dialogue.ask_shared(&REGION)?;
@@ -133,7 +136,7 @@ pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     if !dialogue.is_interactive {
         return Ok(());
     }
-    if let Some(origin @ (KeyOrigin::Variables | KeyOrigin::Profile(_))) = &dialogue.key_origin {
+    if let Some(origin @ (KeyOrigin::Variables | KeyOrigin::Profile(_))) = &dialogue.s3.key_origin {
         dialogue.report.ui.note(format!("Found {origin}."));
     }
     let has_keys = dialogue.settings.get(Flag::S3AccessKeyIdFile).is_some();
@@ -141,7 +144,7 @@ pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
         KeyAnswer::Unchanged => {}
         KeyAnswer::InstanceRole => {
             dialogue.settings.unset(&Flag::S3_KEY_FILES);
-            dialogue.key_origin = None;
+            dialogue.s3.key_origin = None;
         }
         KeyAnswer::Typed(keys) => dialogue.set_keys(&keys, KeyOrigin::Typed)?,
     }
@@ -150,10 +153,8 @@ pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
 
 /// The saved keys are used only with the endpoint that they were saved for.
 fn withhold_saved_keys(dialogue: &mut Dialogue) -> Result<()> {
-    let Dialogue { settings, saved, key_origin: None, unused_keys, .. } = dialogue else {
-        return Ok(());
-    };
-    if saved.get(Flag::S3AccessKeyIdFile).is_none() {
+    let Dialogue { settings, saved, s3, .. } = dialogue;
+    if s3.key_origin.is_some() || saved.get(Flag::S3AccessKeyIdFile).is_none() {
         return Ok(());
     }
     // An earlier answer may have had another endpoint.
@@ -162,10 +163,10 @@ fn withhold_saved_keys(dialogue: &mut Dialogue) -> Result<()> {
     }
     let access = SavedAccess::of(saved);
     let buckets = settings.parse::<StoreFlags>()?.buckets()?;
-    *unused_keys = None;
+    s3.unused_keys = None;
     if buckets.iter().any(|(_, options)| access.forbids(options)) {
         settings.unset(&Flag::S3_KEY_FILES);
-        *unused_keys = Some(access.describe_unused());
+        s3.unused_keys = Some(access.describe_unused());
     }
     Ok(())
 }

@@ -107,19 +107,19 @@ impl PreviousState {
         let state = property("ActiveState").unwrap_or_default();
         Self {
             was_active: matches!(&*state, "active" | "activating" | "reloading"),
-            was_enabled: run("systemctl", &["is-enabled", UNIT]).is_ok(),
+            was_enabled: systemctl(&["is-enabled", UNIT]).is_ok(),
         }
     }
 
     /// Stops the service while `revert_files` runs.
     pub fn restore(&self, revert_files: impl FnOnce() -> Result<()>) -> Result<()> {
         // These fail if systemd has never loaded the unit.
-        _ = run("systemctl", &["stop", UNIT]);
+        _ = systemctl(&["stop", UNIT]);
         if !self.was_enabled {
-            _ = run("systemctl", &["disable", "--quiet", UNIT]);
+            _ = systemctl(&["disable", "--quiet", UNIT]);
         }
         revert_files()?;
-        run("systemctl", &["daemon-reload"])?;
+        systemctl(&["daemon-reload"])?;
         if self.was_active {
             restart()?;
         }
@@ -131,21 +131,21 @@ impl PreviousState {
 pub(super) fn pause_renewals() {
     // This fails for a unit that is not installed yet.
     for unit in [&format!("{RENEWAL_UNIT}.path"), RENEWAL_UNIT] {
-        _ = run("systemctl", &["stop", unit]);
+        _ = systemctl(&["stop", unit]);
     }
 }
 
 /// Enables the service, and starts it afresh.
 pub(super) fn enable() -> Result<()> {
-    run("systemctl", &["daemon-reload"])?;
-    run("systemctl", &["enable", "--quiet", UNIT])?;
+    systemctl(&["daemon-reload"])?;
+    systemctl(&["enable", "--quiet", UNIT])?;
     restart()
 }
 
 fn restart() -> Result<()> {
     // Otherwise a few runs of `setup` in a row exceed systemd's limit on starts.
-    _ = run("systemctl", &["reset-failed", UNIT]);
-    run("systemctl", &["restart", UNIT]).map(drop)
+    _ = systemctl(&["reset-failed", UNIT]);
+    systemctl(&["restart", UNIT]).map(drop)
 }
 
 pub(super) fn is_enabled_and_healthy() -> bool {
@@ -176,7 +176,7 @@ pub(super) fn main_pid() -> Result<String> {
 }
 
 fn property(name: &str) -> Result<String> {
-    let printed = run("systemctl", &["show", &format!("--property={name}"), UNIT])?;
+    let printed = systemctl(&["show", &format!("--property={name}"), UNIT])?;
     Ok(printed.split_once('=').map_or("", |(_, value)| value.trim()).to_owned())
 }
 
@@ -200,8 +200,8 @@ fn problem(pid: &str) -> Option<String> {
 }
 
 /// Returns the standard output.
-fn run(program: &str, arguments: &[&str]) -> Result<String> {
-    program::run(program, arguments).map_err(|error| failed(error.to_string()))
+fn systemctl(arguments: &[&str]) -> Result<String> {
+    program::run("systemctl", arguments).map_err(|error| failed(error.to_string()))
 }
 
 pub(super) fn failed(what: String) -> BackupError {
