@@ -125,7 +125,7 @@ fn key_text(key: &NeededKey, is_newest: bool) -> String {
 
 fn defrag_text(defrag: &DefragStatus, now: Timestamp) -> String {
     let last = defrag.last_run.as_ref().map(|run| {
-        let summary = format!("{} {}", run.outcome.label(), ago(run.at, now));
+        let summary = format!("{} {}", run.outcome, ago(run.at, now));
         match run.outcome {
             // The warning has the reason.
             DefragOutcome::Failed => summary,

@@ -138,7 +138,7 @@ impl Daemon {
                     .send(Event { hint: run.hint.as_deref().map(Into::into), ..event });
             }
         } else {
-            tracing::info!("defragmentation {}: {}", run.outcome.label(), run.message);
+            tracing::info!("defragmentation {}: {}", run.outcome, run.message);
         }
         self.status.update(|status| {
             status.defrag = Some(DefragStatus { last_run: Some(run), ..DefragStatus::default() });

@@ -101,25 +101,16 @@ pub struct DefragRun {
     pub hint: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum DefragOutcome {
     Done,
+    #[strum(to_string = "not needed")]
     NotNeeded,
     /// Left to the next run, wholly or in part. Nobody has to act.
     Skipped,
     Failed,
-}
-
-impl DefragOutcome {
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::NotNeeded => "not needed",
-            Self::Skipped => "skipped",
-            Self::Failed => "failed",
-        }
-    }
 }
 
 impl Report {

@@ -114,7 +114,8 @@ impl PreparedRestore {
         let impact = &self.impact;
         let mut effects = self.writes(world);
         let skipped = impact.skipped.iter();
-        effects.extend(skipped.map(|(why, keys)| keys.describe("Skips", why.explain(), FEW_KEYS)));
+        effects
+            .extend(skipped.map(|(why, keys)| keys.describe("Skips", &why.to_string(), FEW_KEYS)));
         if impact.n_unchanged > 0 {
             effects
                 .push(format!("No change is needed for {}.", several(impact.n_unchanged, "key")));

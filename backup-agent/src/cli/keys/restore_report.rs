@@ -114,7 +114,7 @@ fn print_skipped(ui: &Ui, verb: &str, skipped: &[(Bytes, SkipReason)], limit: us
     let mut by_reason: BTreeMap<SkipReason, Vec<&Bytes>> = BTreeMap::new();
     skipped.iter().for_each(|(key, reason)| by_reason.entry(*reason).or_default().push(key));
     for (reason, keys) in by_reason {
-        let heading = format!("{verb} {} {}", count_keys(keys.len()), reason.explain());
+        let heading = format!("{verb} {} {reason}", count_keys(keys.len()));
         print_keys(ui, &heading, &keys, limit);
     }
 }

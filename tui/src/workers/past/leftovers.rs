@@ -28,7 +28,8 @@ impl Leftovers {
     pub fn of(restore: &Restore, steps: &Steps, impact: &Impact) -> Self {
         let skipped = impact.skipped.iter();
         let lines = Vec::from_iter(
-            skipped.map(|(why, keys)| keys.describe("the plan skipped", why.explain(), FEW_KEYS)),
+            skipped
+                .map(|(why, keys)| keys.describe("the plan skipped", &why.to_string(), FEW_KEYS)),
         );
         // A restore skips keys because of the options that the operator chose.
         let is_failure = !lines.is_empty() && !matches!(restore, Restore::Keys(_));

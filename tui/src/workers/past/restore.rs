@@ -194,7 +194,7 @@ fn summary(verb: &str, outcome: &Outcome, left: Left, undo_file: &Path) -> Resul
     let skipped = KeySample::by_kind(outcome.skipped.iter().map(|(key, why)| (*why, &key[..])));
     let describe = KeySample::describe;
     lines.extend(
-        skipped.iter().map(|(why, keys)| describe(keys, "skipped", why.explain(), usize::MAX)),
+        skipped.iter().map(|(why, keys)| describe(keys, "skipped", &why.to_string(), usize::MAX)),
     );
     lines.extend(left.lines);
     let recreated = KeySample::of(&outcome.recreated);

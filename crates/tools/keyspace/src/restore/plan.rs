@@ -75,60 +75,49 @@ pub enum Action {
     Delete,
 }
 
-/// Why a key that differs from the source is left as it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+/// Why a key that differs from the source is left as it is. Its text completes a phrase such as "Skip 3 keys", and
+/// names the flags of `restore-keys`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum SkipReason {
     /// It has another value, and [`Options::overwrite`] is off.
+    #[strum(to_string = "with another value now (--overwrite reverts such keys)")]
     Changed,
     /// The source does not have it, and [`Options::delete_extra`] is off.
+    #[strum(to_string = "that did not exist then (--delete-extra deletes such keys)")]
     Extra,
     /// It had a lease, and the policy is [`LeasePolicy::Skip`].
+    #[strum(to_string = "that had a lease (see --leases)")]
     HadLease,
+    #[strum(to_string = "whose lease has expired")]
     LeaseExpired,
     /// The source may be from another cluster, so the same lease ID may belong to a different client here.
+    #[strum(to_string = "whose lease may be of another cluster (see --leases detach)")]
     ForeignLease,
     /// It is now attached to a lease that it did not have in the source, so a running client owns it.
+    #[strum(to_string = "that a running client now holds with its own lease")]
     OtherOwner,
     /// Another client wrote or deleted it after the plan was made, or after the restore that is being undone.
+    #[strum(to_string = "that another client has changed meanwhile")]
     Conflict,
     /// It exceeds the server's `--max-request-bytes`.
+    #[strum(to_string = "above the server's --max-request-bytes (raise it, then use --resume)")]
     TooLarge,
     /// An undo would delete this Kubernetes namespace, and orphan the objects that controllers have written since.
+    #[strum(to_string = "of a Kubernetes namespace (remove it with `kubectl delete namespace`)")]
     Namespace,
     /// The key that a copy or a rename would create exists already.
+    #[strum(to_string = "whose new name is taken")]
     NameTaken,
     /// It is one name of a renamed key, and the other name cannot be reverted.
+    #[strum(to_string = "whose other name in the rename cannot be reverted")]
     OtherName,
     /// It has a value, and the source is a key file without values.
+    #[strum(to_string = "whose value the file lacks (export it without --keys-only)")]
     NoValue,
     /// A Kubernetes controller generated it for an owner that has since been recreated, and would delete it at once.
+    #[strum(to_string = "that Kubernetes no longer needs, because the owner was recreated")]
     Obsolete,
-}
-
-impl SkipReason {
-    /// Completes a phrase such as "Skip 3 keys". The flags are those of `restore-keys`.
-    pub fn explain(self) -> &'static str {
-        match self {
-            Self::Changed => "with another value now (--overwrite reverts such keys)",
-            Self::Extra => "that did not exist then (--delete-extra deletes such keys)",
-            Self::HadLease => "that had a lease (see --leases)",
-            Self::LeaseExpired => "whose lease has expired",
-            Self::ForeignLease => "whose lease may be of another cluster (see --leases detach)",
-            Self::OtherOwner => "that a running client now holds with its own lease",
-            Self::Conflict => "that another client has changed meanwhile",
-            Self::NoValue => "whose value the file lacks (export it without --keys-only)",
-            Self::Obsolete => "that Kubernetes no longer needs, because the owner was recreated",
-            Self::NameTaken => "whose new name is taken",
-            Self::OtherName => "whose other name in the rename cannot be reverted",
-            Self::Namespace => {
-                "of a Kubernetes namespace (remove it with `kubectl delete namespace`)"
-            }
-            Self::TooLarge => {
-                "above the server's --max-request-bytes (raise it, then use --resume)"
-            }
-        }
-    }
 }
 
 impl Step {
