@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_advice::Flag;
+use quorate_advice::GivenFlag;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::store::SnapshotStore;
@@ -41,7 +41,7 @@ pub trait Operator {
     fn keys(&self) -> Result<Keys>;
     /// Unless a store is configured, makes that of the backup service on `host` the configured one. Returns the flags that
     /// name a borrowed store, without its keys.
-    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<Flag>>;
+    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<GivenFlag>>;
     /// Opens the store at `url`, or else the configured one. A missing directory would count as an
     /// empty store, although its volume may only be unmounted, so `must_exist` rejects it.
     async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store>;

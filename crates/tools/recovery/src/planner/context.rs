@@ -3,7 +3,7 @@
 use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 
-use quorate_advice::Flag;
+use quorate_advice::GivenFlag;
 use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, MemberSetup};
 
@@ -56,7 +56,7 @@ impl<'a> Planner<'a> {
         &self,
         hosts: &Hosts,
         lenders: Vec<&Destination>,
-    ) -> Result<Vec<Flag>> {
+    ) -> Result<Vec<GivenFlag>> {
         let mut outcome = Ok(Vec::new());
         if self.options.store != StoreChoice::Configured {
             return outcome;
