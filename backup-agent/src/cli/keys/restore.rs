@@ -25,7 +25,7 @@ use super::recent::Search;
 use super::restore_report::{
     enforce_review, finish_unchanged, outcome_json, plan_json, print_outcome, print_plan,
 };
-use super::source::{Point, Source, SourceFlags};
+use super::source::{Point, Reach, Source, SourceFlags};
 use super::undo::{Keys, undo_file_name};
 use crate::cli::plugin::Plugin;
 use crate::cli::scope::NamedCluster;
@@ -288,7 +288,8 @@ impl RestoreKeysCommand {
     async fn plan(&self, client: &Client, context: &Context) -> Result<(Plan, Source)> {
         let (mut selection, point) = (self.selection()?, &self.source.point);
         self.check_point(point)?;
-        let source = self.source.open_until(point, &selection, self.deleted_until, context).await?;
+        let reach = Reach { query: None, until: self.deleted_until };
+        let source = self.source.open_with(point, &selection, reach, context).await?;
         let progress = Progress::labelled("reading keys");
         if self.deleted_until.is_some() {
             selection =

@@ -114,16 +114,16 @@ impl Query<'_> {
 
 /// What a command needs in addition to the state itself.
 #[derive(Clone, Copy, Default)]
-struct Reach<'a> {
-    query: Option<Query<'a>>,
+pub struct Reach<'a> {
+    pub query: Option<Query<'a>>,
     /// Changes up to this later revision.
-    until: Option<i64>,
+    pub until: Option<i64>,
 }
 
 /// An opened state: its keys, where they came from, and what is known about the history around them.
 pub struct Source {
     pub view: View,
-    /// The view at the later revision of [`SourceFlags::open_until`].
+    /// The view at the revision of [`Reach::until`].
     pub later: View,
     pub facts: Facts,
     /// The ID of the cluster that the state belongs to. Snapshot files do not record it.
@@ -237,18 +237,7 @@ impl SourceFlags {
         selection: &Selection,
         context: &Context,
     ) -> Result<Source> {
-        self.open_until(point, selection, None, context).await
-    }
-
-    /// Like [`SourceFlags::open`], with the changes up to a later revision.
-    pub async fn open_until(
-        &self,
-        point: &Point,
-        selection: &Selection,
-        until: Option<i64>,
-        context: &Context,
-    ) -> Result<Source> {
-        self.open_with(point, selection, Reach { query: None, until }, context).await
+        self.open_with(point, selection, Reach::default(), context).await
     }
 
     /// Lists the changes that led to `point`. In a store, the view is valid only for the Namespace object.
@@ -271,7 +260,7 @@ impl SourceFlags {
         Ok(source)
     }
 
-    async fn open_with(
+    pub async fn open_with(
         &self,
         point: &Point,
         selection: &Selection,
@@ -282,11 +271,8 @@ impl SourceFlags {
         let mut source = match point.path() {
             Some(path) => self.open_path(path, point.from_data_dir.is_some()).await?,
             None if point.live => {
-                let view = LiveView::pin(
-                    &crate::cli::cluster::connect(&context.connection).await?,
-                    selection,
-                )
-                .await?;
+                let client = crate::cli::cluster::connect(&context.connection).await?;
+                let view = LiveView::pin(&client, selection).await?;
                 let cluster_id = Some(view.cluster_id());
                 Source { cluster_id, ..Source::new(View::Live(view), None) }
             }
@@ -354,17 +340,14 @@ impl SourceFlags {
         let previous_timeline =
             related.take_while(|name| !unbroken.contains(name)).last().map(selector);
         let scope = scope_of(&catalogue, timeline, point);
+        let warnings = viewed.warnings.iter().map(|warning| warning.render(&context.place));
         let facts = Facts {
             revision: viewed.view.revision(),
             timeline: Some(selector(&viewed.base.cluster_id)),
             backup: Some(viewed.base.id.clone()),
             as_of: Some(viewed.as_of),
             path: None,
-            warnings: viewed
-                .warnings
-                .iter()
-                .map(|warning| warning.render(&context.place))
-                .collect(),
+            warnings: warnings.collect(),
         };
         Ok(Source {
             facts,
