@@ -141,6 +141,11 @@ impl Flags {
         )
     }
 
+    /// Whether the status is printed once, without taking the terminal.
+    pub fn prints_once(&self) -> bool {
+        self.check || self.once || self.output.is_some()
+    }
+
     /// An operator who raises the connection's timeouts on the command line has a slow link.
     pub fn polling_timeout(&self, typed: &ConnectionFlags) -> Duration {
         let longest = typed.etcdctl.dial_timeout.max(typed.etcdctl.command_timeout);

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::app::{App, Effect, Message, Playing, World, update};
 use crate::files;
 use crate::query::{Query, Reply, Response};
-use crate::run::{End, message_of, perform_local};
+use crate::run::{message_of, perform_local};
 use crate::terminal::Screen;
 
 /// The name of the notes (custom entries in a recording) that hold query replies.
@@ -143,7 +143,7 @@ pub async fn run(
     at: Option<Timestamp>,
     screen: &mut Screen,
     signals: &mut mpsc::Receiver<u8>,
-) -> io::Result<End> {
+) -> io::Result<ExitCode> {
     let mut app = App::new(world);
     let (width, height) = crossterm::terminal::size()?;
     update(&mut app, Message::Resized(width, height));
@@ -155,8 +155,7 @@ pub async fn run(
             app.world.now = player.now;
             for effect in update(&mut app, message) {
                 match effect {
-                    Effect::Quit => return Ok(End::Quit(ExitCode::SUCCESS)),
-                    Effect::PickProfile => return Ok(End::PickProfile),
+                    Effect::Quit => return Ok(ExitCode::SUCCESS),
                     Effect::Report { path, text } => {
                         waiting.push(Message::Notice(files::write_new(&path, text.as_bytes())));
                     }
@@ -174,10 +173,10 @@ pub async fn run(
         screen.draw_app(&mut app)?;
         tokio::select! {
             biased;
-            Some(code) = signals.recv() => return Ok(End::Quit(ExitCode::from(code))),
+            Some(code) = signals.recv() => return Ok(ExitCode::from(code)),
             event = screen.input().next() => match event {
                 Some(event) => waiting.extend(message_of(event?)),
-                None => return Ok(End::Quit(ExitCode::SUCCESS)),
+                None => return Ok(ExitCode::SUCCESS),
             },
             _ = tick.tick() => {
                 if let Some(playing) = app.world.playing.filter(|playing| playing.is_running) {

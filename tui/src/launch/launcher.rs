@@ -11,12 +11,12 @@ use quorate_advice::own_path;
 use quorate_client::{Client, Credentials, EtcdError};
 use quorate_cluster::audit::{AuditOptions, HostScope};
 use quorate_cluster::backups::{BackupReader, BackupStore};
-use quorate_context::Context;
 use quorate_context::connection::{Chosen, Connection, ConnectionError, Intent, Origin, Profiles};
+use quorate_context::{Context, Error, Result};
 use quorate_kubernetes::EncryptionConfig;
 use quorate_observe::CollectorOptions;
+use tokio::sync::mpsc;
 
-use super::error::{LaunchError, Result};
 use super::print::{print, print_once};
 use crate::app::{Mode, Settings, World};
 use crate::cli::Flags;
@@ -24,7 +24,7 @@ use crate::file_config::FileConfig;
 use crate::keymap::Keymap;
 use crate::overlays::Login;
 use crate::profile_picker::choose;
-use crate::replay::{self, Player};
+use crate::replay::{self, PlayError, Player};
 use crate::run::{End, Session};
 use crate::style::{Appearance, Colours, ThemeName};
 use crate::terminal::Screen;
@@ -38,12 +38,8 @@ const SHUTDOWN_LIMIT: Duration = Duration::from_millis(300);
 pub type ReaderFor = fn(&Context) -> Arc<dyn BackupReader>;
 
 /// Returns the exit code of a verdict, or of a signal.
-pub fn launch(
-    flags: Flags,
-    context: &Context,
-    reader_for: ReaderFor,
-) -> quorate_context::Result<ExitCode> {
-    Ok(Launcher { flags, context, reader_for }.run()?)
+pub fn launch(flags: Flags, context: &Context, reader_for: ReaderFor) -> Result<ExitCode> {
+    Launcher { flags, context, reader_for }.run()
 }
 
 struct Launcher<'a> {
@@ -73,7 +69,7 @@ impl Launcher<'_> {
             Err(error @ ConnectionError::Target(_)) => {
                 let report = crate::report::of_this_host(&self.context.place).await;
                 let hint = error.hint().unwrap_or_default().then(report);
-                Err(LaunchError::Connection(error.into_error(1).hint(hint)))
+                Err(unusable(error).hint(hint))
             }
             chosen => chosen.map_err(unusable),
         }
@@ -82,7 +78,7 @@ impl Launcher<'_> {
     fn run(&self) -> Result<ExitCode> {
         let flags = &self.flags;
         let path = flags.config.clone().unwrap_or_else(Profiles::default_path);
-        let mut file = FileConfig::read(&path, flags.config.is_some())?;
+        let mut file = FileConfig::read(&path, flags.config.is_some()).map_err(failed)?;
         if self.context.place.workload().is_some() {
             // The plugin's tunnels lead to only one cluster.
             file.profiles.clear();
@@ -92,7 +88,7 @@ impl Launcher<'_> {
             .worker_threads(2)
             .enable_all()
             .build()
-            .map_err(LaunchError::Runtime)?;
+            .map_err(|error| failed(error).context("cannot start the runtime"))?;
         let code = runtime.block_on(async {
             if let Some(record) = &flags.replay {
                 return self.run_replay(record, &file).await;
@@ -100,7 +96,7 @@ impl Launcher<'_> {
             if let Some(path) = &flags.open {
                 return self.run_file_browser(path, &file).await;
             }
-            if flags.check || flags.once || flags.output.is_some() {
+            if flags.prints_once() {
                 let session = self.connect(&file, self.profile(), None).await?;
                 // --check must print only one line, and monitoring systems merge stderr into stdout, so it omits the
                 // notes.
@@ -116,33 +112,39 @@ impl Launcher<'_> {
         code
     }
 
-    /// The initial state of a session that has no cluster.
-    fn offline_world(&self, file: &FileConfig) -> Result<World> {
+    /// The initial state. `of_cluster` has the settings that depend on the cluster.
+    fn world(&self, file: &FileConfig, of_cluster: Settings) -> Result<World> {
+        let encryption = EncryptionConfig::load(self.flags.encryption_config.as_deref());
         let settings = Settings {
             file: self.flags.open.clone(),
-            thresholds: self.flags.thresholds(None),
             hide: file.hide.clone(),
-            encryption: EncryptionConfig::load(self.flags.encryption_config.as_deref())?,
+            encryption: encryption.map_err(failed)?,
             zone: TimeZone::system(),
             place: self.context.place.clone(),
             own_path: own_path(),
-            ..Settings::new(Vec::new())
+            ..of_cluster
         };
         let mut world = World::new(settings, appearance(&self.flags, file), Timestamp::now());
-        world.keymap = Keymap::with(&file.keys)?;
+        world.keymap = Keymap::with(&file.keys).map_err(failed)?;
         Ok(world)
+    }
+
+    fn offline_world(&self, file: &FileConfig) -> Result<World> {
+        let thresholds = self.flags.thresholds(None);
+        self.world(file, Settings { thresholds, ..Settings::new(Vec::new()) })
     }
 
     /// Browses a snapshot or a stopped member.
     async fn run_file_browser(&self, path: &Path, file: &FileConfig) -> Result<ExitCode> {
         if self.context.connection.sources().flags.names_cluster() {
-            return Err(LaunchError::OpenWithEndpoints);
+            return Err(Error::failed(
+                "--open uses no cluster. To compare a file with a cluster, connect to it and enter :open --from-file FILE.",
+            ));
         }
         let world = self.offline_world(file)?;
-        let mut signals = run::signals()?;
-        let mut screen = Screen::take()?;
+        let (mut screen, mut signals) = take_terminal()?;
         let reader = (self.reader_for)(self.context);
-        Ok(file_browser::run(path, world, reader, &mut screen, &mut signals).await?)
+        file_browser::run(path, world, reader, &mut screen, &mut signals).await.map_err(failed)
     }
 
     /// Replays a recording interactively, or prints one snapshot from it.
@@ -150,21 +152,21 @@ impl Launcher<'_> {
         let flags = &self.flags;
         let mut world = self.offline_world(file)?;
         let zone = world.settings.zone.clone();
-        let named = |source| LaunchError::Replay { record: record.to_owned(), source };
+        let named =
+            |error: PlayError| failed(error).context(format!("cannot replay {}", record.display()));
         let mut player = Player::open(record, &mut world).map_err(named)?;
         let last = world.playing.map_or(world.now, |playing| playing.span.1);
-        let at = flags.at.as_ref().map(|at| replay::parse_time(at, last, &zone)).transpose()?;
-        if flags.check || flags.once || flags.output.is_some() {
-            let snapshot = player.seek(at.unwrap_or(last)).ok_or(LaunchError::TimeNotRecorded)?;
+        let at = flags.at.as_ref().map(|at| replay::parse_time(at, last, &zone));
+        let at = at.transpose().map_err(failed)?;
+        if flags.prints_once() {
+            let snapshot = player.seek(at.unwrap_or(last));
+            let snapshot =
+                snapshot.ok_or(Error::failed("the recording does not cover that time"))?;
             world.now = snapshot.at;
             return print(&once::app_with_snapshot(world, snapshot), flags, &self.context.ui);
         }
-        let mut signals = run::signals()?;
-        let mut screen = Screen::take()?;
-        match replay::run(player, world, at, &mut screen, &mut signals).await? {
-            End::Quit(code) => Ok(code),
-            End::PickProfile | End::Login(..) => Ok(ExitCode::SUCCESS),
-        }
+        let (mut screen, mut signals) = take_terminal()?;
+        replay::run(player, world, at, &mut screen, &mut signals).await.map_err(failed)
     }
 
     /// Runs the dashboard, switching clusters as the operator chooses.
@@ -186,15 +188,15 @@ impl Launcher<'_> {
             session.world.note = target.notes.first().filter(|_| target.member.is_none()).cloned();
         }
         let mut status_message = None::<String>;
-        let keymap = Keymap::with(&file.keys)?;
-        let mut signals = run::signals()?;
-        let mut screen = Screen::take()?;
+        let keymap = Keymap::with(&file.keys).map_err(failed)?;
+        let (mut screen, mut signals) = take_terminal()?;
         loop {
             if is_choosing {
                 let look = appearance(flags, file);
                 profile =
                     choose(&mut screen, &file.profiles, &keymap, look, status_message.as_deref())
-                        .await?;
+                        .await
+                        .map_err(failed)?;
                 if profile.is_none() {
                     return Ok(ExitCode::SUCCESS);
                 }
@@ -205,7 +207,7 @@ impl Launcher<'_> {
                     Ok(session) => session,
                     Err(error) if file.profiles.is_empty() => return Err(error),
                     Err(error) => {
-                        (status_message, is_choosing) = (Some(error.with_causes()), true);
+                        (status_message, is_choosing) = (Some(error.message), true);
                         continue;
                     }
                 },
@@ -214,7 +216,7 @@ impl Launcher<'_> {
                 retained.restore_into(&mut session.world);
             }
             session.status_message = status_message.take();
-            match run::run(session, &mut screen, &mut signals).await? {
+            match run::run(session, &mut screen, &mut signals).await.map_err(failed)? {
                 End::Quit(code) => return Ok(code),
                 End::PickProfile => (login, is_choosing) = (None, true),
                 End::Login(as_user, state) => {
@@ -222,9 +224,7 @@ impl Launcher<'_> {
                     // A mistyped password must not replace working credentials.
                     match self.try_login(file, profile.as_deref(), &as_user).await {
                         Ok(()) => login = Some(as_user),
-                        Err(error) => {
-                            status_message = Some(format!("login failed: {}", error.with_causes()))
-                        }
+                        Err(error) => status_message = Some(format!("login failed: {error}")),
                     }
                 }
             }
@@ -241,8 +241,8 @@ impl Launcher<'_> {
         let session = self.connect(file, profile, None).await?;
         let answer = session.client.auth().authenticate(&login.user, &login.password).await;
         answer.map(drop).map_err(|error| match error.etcd() {
-            Some(EtcdError::AuthFailed) => LaunchError::WrongLogin,
-            _ => LaunchError::Client(Box::new(error)),
+            Some(EtcdError::AuthFailed) => Error::failed("wrong user or password"),
+            _ => Error::failed(error.to_string()),
         })
     }
 
@@ -271,8 +271,6 @@ impl Launcher<'_> {
             name: name.map(str::to_owned),
             interval: flags.refresh,
             thresholds,
-            hide: file.hide.clone(),
-            encryption: EncryptionConfig::load(flags.encryption_config.as_deref())?,
             backup: profile.map_or_else(Vec::new, |profile| profile.backup.clone()),
             backup_source: profile.and_then(|profile| {
                 let store = BackupStore::of(&profile.backup, &backup_reader);
@@ -281,9 +279,6 @@ impl Launcher<'_> {
             }),
             is_protected,
             has_profiles: !file.profiles.is_empty(),
-            zone: TimeZone::system(),
-            place: self.context.place.clone(),
-            own_path: own_path(),
             ..Settings::new(config.endpoints.clone())
         };
         let host = match chosen.origin {
@@ -293,8 +288,7 @@ impl Launcher<'_> {
         };
         let audit =
             AuditOptions { backup: settings.backup_source.clone(), host, ..Default::default() };
-        let mut world = World::new(settings, appearance(flags, file), Timestamp::now());
-        world.keymap = Keymap::with(&file.keys)?;
+        let mut world = self.world(file, settings)?;
         if flags.write && !world.settings.is_protected {
             world.mode = Mode::Write;
         }
@@ -306,7 +300,7 @@ impl Launcher<'_> {
             place: self.context.place.clone(),
         };
         let client =
-            Client::connect(config).await.map_err(|error| LaunchError::Client(Box::new(error)))?;
+            Client::connect(config).await.map_err(|error| Error::failed(error.to_string()))?;
         let limit = flags.record_limit.saturating_mul(1 << 20);
         let record = flags.record.clone().map(|path| (path, limit));
         let notes = flags.notes.clone();
@@ -323,8 +317,21 @@ impl Launcher<'_> {
     }
 }
 
-fn unusable(error: ConnectionError) -> LaunchError {
-    LaunchError::Connection(error.into_error(1))
+/// The signals come first, so that none can end the process while the terminal is in raw mode.
+fn take_terminal() -> Result<(Screen, mpsc::Receiver<u8>)> {
+    let signals = run::signals().map_err(failed)?;
+    Ok((Screen::take().map_err(failed)?, signals))
+}
+
+fn unusable(error: ConnectionError) -> Error {
+    error.into_error(1)
+}
+
+/// The error and its causes, on one line.
+fn failed(error: impl std::error::Error + 'static) -> Error {
+    let first: &dyn std::error::Error = &error;
+    let chain = std::iter::successors(Some(first), |&error| error.source());
+    Error::failed(Vec::from_iter(chain.map(ToString::to_string)).join(": "))
 }
 
 fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {

@@ -1,6 +1,5 @@
 //! Starts the dashboard from its flags.
 
-mod error;
 mod launcher;
 mod print;
 

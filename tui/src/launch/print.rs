@@ -4,9 +4,8 @@ use std::process::ExitCode;
 
 use jiff::Timestamp;
 use quorate_cluster::audit::examine_for_monitoring;
-use quorate_context::Ui;
+use quorate_context::{Error, Result, Ui};
 
-use super::error::Result;
 use crate::app::App;
 use crate::cli::{Flags, Output};
 use crate::run::Session;
@@ -46,7 +45,9 @@ pub(super) fn print(app: &App, flags: &Flags, ui: &Ui) -> Result<ExitCode> {
             code = ExitCode::from(status);
             line
         }
-        Some(Output::Json) => once::json(&app.world)?,
+        Some(Output::Json) => {
+            once::json(&app.world).map_err(|error| Error::failed(error.to_string()))?
+        }
         Some(Output::Table) => export::table(&once::members(&app.world)).trim_end().to_owned(),
         Some(Output::Csv) => export::csv(&once::members(&app.world)).trim_end().to_owned(),
         Some(Output::Text) | None => {
