@@ -5,14 +5,14 @@ use quorate_observe::Measure;
 use strum::IntoEnumIterator;
 
 use super::shell::{quoted_key, split};
-use super::table::{Argument, COMMANDS, FILE_COMMANDS};
+use super::table::{Argument, COMMANDS, FILE_COMMANDS, find};
 use crate::app::World;
 use crate::past::Origin;
 use crate::query::{Entry, Query};
 use crate::style::{ThemeName, measure_title, printable, several};
 
 /// One completion candidate.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Completion {
     /// The whole line after accepting it.
     pub line: String,
@@ -33,11 +33,7 @@ pub fn complete(line: &str, world: &World) -> Vec<Completion> {
         });
         return fitting
             .map(|command| Completion {
-                line: format!(
-                    "{}{}",
-                    command.name,
-                    if command.synopsis.is_empty() { "" } else { " " }
-                ),
+                line: command.name.to_owned() + if command.synopsis.is_empty() { "" } else { " " },
                 shown: command.name.into(),
                 synopsis: command.synopsis.into(),
                 help: command.help.into(),
@@ -45,9 +41,7 @@ pub fn complete(line: &str, world: &World) -> Vec<Completion> {
             })
             .collect();
     };
-    let Some(command) = COMMANDS.iter().find(|command| command.name == name) else {
-        return Vec::new();
-    };
+    let Some(command) = find(name) else { return Vec::new() };
     let (before, partial) = rest.rsplit_once(' ').unwrap_or(("", rest));
     let gap = if before.is_empty() { "" } else { " " };
     candidates(command.argument, world)
@@ -56,9 +50,8 @@ pub fn complete(line: &str, world: &World) -> Vec<Completion> {
         .map(|(candidate, help)| Completion {
             line: format!("{name} {before}{gap}{candidate}"),
             shown: candidate,
-            synopsis: String::new(),
             help,
-            confirmation: "",
+            ..Completion::default()
         })
         .collect()
 }
@@ -101,7 +94,7 @@ impl PartialKey {
             ["''", "'", "\""].iter().find_map(|end| split(&format!("{line}{end}")).ok())?;
         let start = words.pop()?;
         let (name, arguments) = words.split_first()?;
-        let command = COMMANDS.iter().find(|command| command.name.as_bytes() == name)?;
+        let command = find(std::str::from_utf8(name).ok()?)?;
         let is_first = arguments.iter().all(|word| word.starts_with(b"--"));
         let origin = match command.argument {
             Argument::Key if is_first => shown,
@@ -141,16 +134,7 @@ impl PartialKey {
                 }
             };
             let shown = printable(key.strip_prefix(self.folder()).unwrap_or(key));
-            (
-                key.clone(),
-                Completion {
-                    line: self.line(key),
-                    shown,
-                    synopsis: String::new(),
-                    help,
-                    confirmation: "",
-                },
-            )
+            (key.clone(), Completion { line: self.line(key), shown, help, ..Completion::default() })
         };
         let (keys, choices): (Vec<_>, Vec<_>) = entries.iter().map(choice).unzip();
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorate_cluster::plan::Operation;
 use quorate_keyspace::restore::Transfer;
-use quorate_observe::{AlarmKind, Measure, MemberId};
+use quorate_observe::{AlarmKind, Measure};
 
 use super::shell::{quoted, split};
-use super::table::{COMMANDS, FILE_COMMANDS};
+use super::table::{COMMANDS, FILE_COMMANDS, find};
 use super::{backup, flags, past, recover, transfer};
 use crate::actions::{Interrupted, OldDraft};
 use crate::app::{Effect, Location, Mode, Request, Screen, World};
@@ -39,10 +39,9 @@ fn run_key_command(
     screen: &dyn Screen,
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
-    let (origin, is_known) =
-        (screen.location().origin(), COMMANDS.iter().any(|command| command.name == name));
+    let origin = screen.location().origin();
     let location = match name {
-        _ if is_known && !world.has_cluster() && !FILE_COMMANDS.contains(&name) => {
+        _ if find(name).is_some() && !world.has_cluster() && !FILE_COMMANDS.contains(&name) => {
             return Err(past::NEEDS_CLUSTER.into());
         }
         "keys" => origin.keys(arguments.join(&b' ')),
@@ -128,12 +127,6 @@ fn run_text_command(
             let lease = id.ok_or("revoke needs a lease ID in hex, as shown by :leases")?;
             return Ok(KeyChangeDialog::ask(KeyChange::Revoke { lease }, world));
         }
-        "defrag" | "compact" | "disarm" | "move-leader" | "snapshot" => {
-            return Ok(vec![PlanDialog::open(maintenance_action(name, arguments, world)?, world)]);
-        }
-        name if name.starts_with("member-") && COMMANDS.iter().any(|known| known.name == name) => {
-            return Ok(vec![PlanDialog::open(member_action(name, arguments, world)?, world)]);
-        }
         "login" => {
             let user = first.ok_or("login needs a user name, for example: login root")?.to_owned();
             return Ok(vec![Request::open(PasswordField::new(user))]);
@@ -152,7 +145,7 @@ fn run_text_command(
         "help" => return help(first),
         "compare" => return Ok(super::compare::start(world)),
         "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
-        _ => return Err(unknown_command(name)),
+        _ => return Ok(vec![PlanDialog::open(operation(name, arguments, world)?, world)]),
     };
     Ok(vec![Request::Go(location)])
 }
@@ -191,93 +184,66 @@ fn restore_version(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
     Ok(KeyChangeDialog::ask(change, world))
 }
 
-/// Parses the single member argument of a command.
-fn single_member(name: &str, arguments: &[String], world: &World) -> Result<MemberId, String> {
-    match arguments {
-        [] => Err(format!("{name} needs a member, for example: {name} {}", example_member(world))),
-        [member] => world.find_member(member),
-        _ => Err(format!("{name} takes one member")),
-    }
-}
-
-fn maintenance_action(
-    name: &str,
-    arguments: &[String],
-    world: &World,
-) -> Result<Operation, String> {
-    let members =
-        || arguments.iter().map(|member| world.find_member(member)).collect::<Result<_, _>>();
-    Ok(match name {
-        "defrag" => Operation::Defragment { members: members()? },
-        "compact" => {
-            let revision = |text: &String| text.replace([',', '_'], "").parse::<i64>();
-            let revision = arguments.first().map(revision).transpose();
+/// Parses a command for maintenance or for the membership.
+fn operation(name: &str, arguments: &[String], world: &World) -> Result<Operation, String> {
+    let id_of = |member: &String| world.find_member(member);
+    Ok(match (name, arguments) {
+        ("defrag", members) => {
+            Operation::Defragment { members: members.iter().map(id_of).collect::<Result<_, _>>()? }
+        }
+        ("compact", []) => Operation::Compact { revision: None },
+        ("compact", [revision, ..]) => {
+            let revision = revision.replace([',', '_'], "").parse();
             Operation::Compact {
-                revision: revision.map_err(|_| "compact needs a revision number")?,
+                revision: Some(revision.map_err(|_| "compact needs a revision number")?),
             }
         }
-        "disarm" => {
-            let member = arguments.first().map(|member| world.find_member(member)).transpose()?;
-            let mut alarms = world.cluster.alarms.last().into_iter().flatten();
-            // A NOSPACE alarm returns immediately unless space is reclaimed first.
-            match alarms.any(|alarm| alarm.kind == AlarmKind::Nospace) {
-                true if member.is_none() => Operation::RecoverNospace,
-                _ => Operation::Disarm { member },
-            }
-        }
-        "move-leader" => Operation::MoveLeader { to: single_member(name, arguments, world)? },
-        // `snapshot`
-        _ => {
-            let (file, member) = match arguments {
-                [file] => (file, None),
-                [file, member] => (file, Some(world.find_member(member)?)),
-                _ => return Err("snapshot needs a file name, for example: snapshot etcd.db".into()),
-            };
+        // A NOSPACE alarm returns immediately unless space is reclaimed first.
+        ("disarm", []) if world.cluster.has_alarm(&AlarmKind::Nospace) => Operation::RecoverNospace,
+        ("disarm", _) => Operation::Disarm { member: arguments.first().map(id_of).transpose()? },
+        ("snapshot", [file] | [file, _]) => {
+            let member = arguments.get(1).map(id_of).transpose()?;
             Operation::SaveSnapshot { file: flags::file(file), member }
         }
+        ("snapshot", _) => {
+            return Err("snapshot needs a file name, for example: snapshot etcd.db".into());
+        }
+        ("move-leader", [to]) => Operation::MoveLeader { to: id_of(to)? },
+        ("member-promote", [member]) => Operation::Promote { member: id_of(member)? },
+        ("member-remove", [member]) => Operation::Remove { member: id_of(member)? },
+        ("member-repair", [member]) => {
+            Operation::RepairMember { member: id_of(member)?, name: None, peer_urls: Vec::new() }
+        }
+        ("move-leader" | "member-promote" | "member-remove" | "member-repair", [_, _, ..]) => {
+            return Err(format!("{name} takes one member"));
+        }
+        ("member-add", [name, urls @ ..]) if !urls.is_empty() => {
+            Operation::AddMember { name: name.clone(), peer_urls: peer_urls(urls) }
+        }
+        ("member-add", _) => {
+            let example = "member-add n4 https://10.0.0.4:2380";
+            return Err(format!("member-add needs a name and a peer URL: {example}"));
+        }
+        ("member-update", [member, urls @ ..]) if !urls.is_empty() => {
+            Operation::UpdatePeerUrls { member: id_of(member)?, peer_urls: peer_urls(urls) }
+        }
+        ("member-replace", [member, rest @ ..]) => Operation::Replace {
+            member: id_of(member)?,
+            name: rest.first().cloned(),
+            peer_urls: peer_urls(rest.get(1..).unwrap_or_default()),
+        },
+        // The remaining commands of the table all lack their member.
+        _ if find(name).is_some() => {
+            let member = world.selected().map_or("n1".into(), |member| quoted(&member.label()));
+            return Err(format!("{name} needs a member, for example: {name} {member}"));
+        }
+        _ => return Err(unknown_command(name)),
     })
 }
 
-fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Operation, String> {
-    let urls = |urls: &[String]| -> Vec<String> {
-        let all = urls.iter().flat_map(|url| url.split(','));
-        all.map(|url| url.trim().trim_start_matches("--peer-urls=").to_owned()).collect()
-    };
-    Ok(match (name, arguments) {
-        ("member-promote", _) => {
-            Operation::Promote { member: single_member(name, arguments, world)? }
-        }
-        ("member-remove", _) => {
-            Operation::Remove { member: single_member(name, arguments, world)? }
-        }
-        ("member-repair", _) => {
-            let member = single_member(name, arguments, world)?;
-            Operation::RepairMember { member, name: None, peer_urls: Vec::new() }
-        }
-        ("member-add", [name, peer_urls @ ..]) if !peer_urls.is_empty() => {
-            Operation::AddMember { name: name.clone(), peer_urls: urls(peer_urls) }
-        }
-        ("member-add", _) => {
-            let text =
-                "member-add needs a name and a peer URL: member-add n4 https://10.0.0.4:2380";
-            return Err(text.into());
-        }
-        ("member-update", [member, peer_urls @ ..]) if !peer_urls.is_empty() => {
-            let member = world.find_member(member)?;
-            Operation::UpdatePeerUrls { member, peer_urls: urls(peer_urls) }
-        }
-        ("member-replace", [member, rest @ ..]) => Operation::Replace {
-            member: world.find_member(member)?,
-            name: rest.first().cloned(),
-            peer_urls: urls(rest.get(1..).unwrap_or_default()),
-        },
-        _ => {
-            return Err(format!(
-                "{name} needs a member, for example: {name} {}",
-                example_member(world)
-            ));
-        }
-    })
+fn peer_urls(arguments: &[String]) -> Vec<String> {
+    let urls = arguments.iter().flat_map(|urls| urls.split(','));
+    urls.map(|url| url.trim().trim_start_matches("--peer-urls=").to_owned()).collect()
 }
 
 /// Dismisses the interrupted actions on this cluster.
@@ -308,6 +274,7 @@ fn change_key(
     let is_prefix = arguments.iter().any(|argument| argument == b"--prefix");
     let words: Vec<&Vec<u8>> =
         arguments.iter().filter(|argument| *argument != b"--prefix").collect();
+    let edit = |key: &[u8], old_draft| KeyChange::Edit { key: key.to_vec(), old_draft };
     let change = match (name, &words[..]) {
         ("put", [_, value]) if has_lost_quotes(line, value) => {
             return Err("this JSON would lose its quotes: put it in single quotes".into());
@@ -319,13 +286,9 @@ fn change_key(
         ("edit", _) if world.mode == Mode::ReadOnly => {
             return Err("read-only: type :write to enable actions, then edit the key".into());
         }
-        ("edit", [key]) => KeyChange::Edit { key: key.to_vec(), old_draft: OldDraft::Ask },
-        ("edit", [key, flag]) if *flag == b"--draft" => {
-            KeyChange::Edit { key: key.to_vec(), old_draft: OldDraft::Continue }
-        }
-        ("edit", [key, flag]) if *flag == b"--discard" => {
-            KeyChange::Edit { key: key.to_vec(), old_draft: OldDraft::Discard }
-        }
+        ("edit", [key]) => edit(key, OldDraft::Ask),
+        ("edit", [key, flag]) if *flag == b"--draft" => edit(key, OldDraft::Continue),
+        ("edit", [key, flag]) if *flag == b"--discard" => edit(key, OldDraft::Discard),
         ("edit", _) => return Err("edit needs a key: edit /a/b".into()),
         ("put", _) => return Err("put needs a key and a value: put /a/b 'text'".into()),
         // The rest is `del`. The plan's shell commands can only name a prefix that is text.
@@ -346,11 +309,6 @@ fn has_lost_quotes(line: &str, value: &[u8]) -> bool {
     let is_json = |text: &[u8]| serde_json::from_slice::<serde::de::IgnoredAny>(text).is_ok();
     let start = [" {", " ["].iter().filter_map(|opening| line.find(opening)).min();
     start.is_some_and(|start| is_json(&line.as_bytes()[start..])) && !is_json(value)
-}
-
-/// A member name for the example in an error message.
-fn example_member(world: &World) -> String {
-    world.selected().map_or_else(|| "n1".into(), |member| quoted(&member.label()))
 }
 
 fn unknown_command(name: &str) -> String {
@@ -389,7 +347,6 @@ fn toggle_write_mode(world: &mut World) -> Vec<Request> {
 
 fn help(word: Option<&str>) -> Result<Vec<Request>, String> {
     let Some(name) = word else { return Ok(vec![Request::Press(Action::Help)]) };
-    let found =
-        COMMANDS.iter().find(|known| known.name == name).ok_or_else(|| unknown_command(name))?;
+    let found = find(name).ok_or_else(|| unknown_command(name))?;
     Ok(vec![Request::ShowMessage(format!("{} {}: {}", found.name, found.synopsis, found.help))])
 }

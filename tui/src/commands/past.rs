@@ -118,17 +118,9 @@ pub(super) fn restore_keys(
     ];
     let options = ["--leases", "--revision", "--undo-file", "--undo", "--resume", watch_flag];
     let arguments = Arguments::parse(arguments, &switches, &options)?;
+    let with_undo = ["--undo", "--undo-file", restarted_flag, watch_flag];
     let restore = match (arguments.value("--undo"), arguments.value("--resume")) {
-        (Some(path), _)
-            if !arguments.has_other_than(&[
-                "--undo",
-                "--undo-file",
-                restarted_flag,
-                watch_flag,
-            ]) =>
-        {
-            Restore::Undo(file(path))
-        }
+        (Some(path), _) if !arguments.has_other_than(&with_undo) => Restore::Undo(file(path)),
         (_, Some(path)) if !arguments.has_other_than(&["--resume", restarted_flag, watch_flag]) => {
             Restore::Resume(file(path))
         }

@@ -36,6 +36,10 @@ const fn command(
     Command { name, synopsis, help, confirmation, argument }
 }
 
+pub(super) fn find(name: &str) -> Option<&'static Command> {
+    COMMANDS.iter().find(|command| command.name == name)
+}
+
 /// The commands that work while only a file is browsed.
 pub(super) const FILE_COMMANDS: [&str; 7] = ["keys", "key", "export", "theme", "help", "quit", "q"];
 

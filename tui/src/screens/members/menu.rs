@@ -52,12 +52,12 @@ fn is_advised(operation: &Operation, world: &World) -> bool {
 
 /// An alarm can outlast its member, and is then disarmed without an argument.
 fn for_alarms(id: MemberId, argument: &str, world: &World) -> Vec<Candidate> {
-    let alarms = || world.cluster.alarms.last().into_iter().flatten();
+    let mut alarms = world.cluster.alarms.last().into_iter().flatten();
     let mut candidates = Vec::new();
-    if alarms().any(|alarm| alarm.kind == AlarmKind::Nospace) {
+    if world.cluster.has_alarm(&AlarmKind::Nospace) {
         candidates.push(("reclaim space and disarm", "disarm".into(), Operation::RecoverNospace));
     }
-    if alarms().any(|alarm| alarm.member == id && alarm.kind != AlarmKind::Nospace) {
+    if alarms.any(|alarm| alarm.member == id && alarm.kind != AlarmKind::Nospace) {
         let member = world.cluster.member(id).map(|_| id);
         candidates.push((
             "disarm alarm",
