@@ -1,6 +1,6 @@
 //! Chooses the command that takes a backup: the profile's, or else the agent with this host's settings.
 
-use quorate_advice::Call;
+use quorate_advice::{Call, Flag};
 use quorate_cluster::audit::GapKind;
 use quorate_host::examination::BackupService;
 use quorate_observe::Access;
@@ -73,24 +73,25 @@ fn is_its_cluster(world: &World) -> bool {
 /// host, or already has `--endpoints`.
 pub fn backup_of(backup: &[String], shown: &Access) -> Vec<String> {
     let mut command = backup.to_vec();
-    if backup.first().is_some_and(|program| is_agent(program)) && !has_flag(backup, "--endpoints") {
-        command.push(format!("--endpoints={}", shown.endpoints.join(",")));
-        command.extend(missing_credentials(backup, shown));
+    if backup.first().is_some_and(|program| is_agent(program)) && !has_flag(backup, Flag::Endpoints)
+    {
+        command.push(format!("{}={}", Flag::Endpoints, shown.endpoints.join(",")));
+        // The agent does not accept the dashboard's other flags.
+        for flag in [Flag::Cacert, Flag::Cert, Flag::Key, Flag::User] {
+            if !has_flag(backup, flag) {
+                command.extend(shown.flags.iter().filter(|word| is_flag(word, flag)).cloned());
+            }
+        }
     }
     command
 }
 
-/// The dashboard's credential flags that the agent accepts and `command` lacks.
-fn missing_credentials(command: &[String], shown: &Access) -> Vec<String> {
-    let is_missing = |flag: &&String| {
-        let name = flag.split('=').next().unwrap_or_default();
-        ["--cacert", "--cert", "--key", "--user"].contains(&name) && !has_flag(command, name)
-    };
-    shown.flags.iter().filter(is_missing).cloned().collect()
+pub fn has_flag(command: &[String], flag: Flag) -> bool {
+    command.iter().any(|word| is_flag(word, flag))
 }
 
-fn has_flag(command: &[String], name: &str) -> bool {
-    command.iter().any(|word| word.split('=').next() == Some(name))
+fn is_flag(word: &str, flag: Flag) -> bool {
+    word.split('=').next() == Some(flag.to_string().as_str())
 }
 
 #[cfg(test)]

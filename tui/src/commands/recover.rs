@@ -1,7 +1,7 @@
 //! Hands the terminal to the backup agent's recovery wizard. The wizard shows the plan and asks for confirmation, so the
 //! dashboard does neither.
 
-use quorate_advice::{Host, Step, Wizard};
+use quorate_advice::{Flag, Host, Step, Wizard};
 use quorate_cluster::findings::Remedy;
 use quorate_host::installation::configured_user_recovery_dir;
 use quorate_observe::HostMember;
@@ -41,12 +41,13 @@ pub(super) fn start(typed: &[String], world: &World) -> Result<Vec<Request>, Str
         return Err("not started: another action is running".into());
     }
     let is_yes = |flag: &String| {
-        flag == "--yes" || (flag.starts_with('-') && !flag.starts_with("--") && flag.contains('y'))
+        *flag == Flag::Yes.to_string()
+            || (flag.starts_with('-') && !flag.starts_with("--") && flag.contains('y'))
     };
     if world.mode == Mode::ReadOnly && (world.settings.is_protected || typed.iter().any(is_yes)) {
         return Err("read-only: type :write to enable actions, then start the recovery".into());
     }
-    let has_store = typed.iter().any(|flag| flag.starts_with("--store"));
+    let has_store = typed.iter().any(|flag| flag.starts_with(&Flag::Store.to_string()));
     let agent = Agent::of_profile(if has_store { &[] } else { &world.settings.backup });
     let agent = agent.run_by(&world.settings.own_path);
     let workload = world.settings.place.workload();
@@ -63,10 +64,10 @@ pub(super) fn start(typed: &[String], world: &World) -> Result<Vec<Request>, Str
             program.extend(wizard.access_on(Host::This));
             program.extend_from_slice(&wizard.flags);
         }
-        if !program.iter().any(|word| word == "--member") {
-            program.extend(
-                member_to_name(world).into_iter().flat_map(|name| ["--member".into(), name]),
-            );
+        if !program.contains(&Flag::Member.to_string())
+            && let Some(name) = member_to_name(world)
+        {
+            program.extend([Flag::Member.to_string(), name]);
         }
         let has_member = is_offered(world) || world.local_members().next().is_some();
         if has_member && agent.remote_wrapper().is_none() && needs_sudo(world) {
@@ -113,15 +114,10 @@ fn member_to_name(world: &World) -> Option<String> {
 }
 
 fn needs_sudo(world: &World) -> bool {
+    let recovery = world.newest().audit.host.as_ref().and_then(|host| host.recovery);
     system::needs_sudo()
         && configured_user_recovery_dir().is_none()
-        && !world
-            .newest()
-            .audit
-            .host
-            .as_ref()
-            .and_then(|host| host.recovery)
-            .is_some_and(|it| it.is_by_user)
+        && !recovery.is_some_and(|recovery| recovery.is_by_user)
         && !world.local_members().any(|local| local.is_user_process)
 }
 
@@ -130,7 +126,7 @@ pub(super) fn with_sudo(program: Vec<String>) -> Vec<String> {
     let mut kept = Vec::from_iter(
         names.filter(|name| AGENT_VARIABLES.iter().any(|prefix| name.starts_with(prefix))),
     );
-    if program.iter().any(|word| word.starts_with("--user=")) {
+    if program.iter().any(|word| word.starts_with(&format!("{}=", Flag::User))) {
         kept.push("QUORATE_BACKUP_PASSWORD".into());
     }
     let preserve = (!kept.is_empty()).then(|| format!("--preserve-env={}", kept.join(",")));

@@ -1,11 +1,13 @@
 //! The confirmation dialog for taking a backup, which runs the backup agent in this terminal.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use quorate_advice::Flag;
 use ratatui::buffer::Buffer;
 use ratatui::text::Line;
 
 use super::frame::{Dialog, confirmation, paragraph, text_width};
 use crate::app::{Effect, Overlay, Request, World};
+use crate::commands::backup::has_flag;
 use crate::commands::quoted;
 use crate::keymap::Action;
 
@@ -13,22 +15,12 @@ const WIDTH: u16 = 96;
 
 #[derive(Debug)]
 pub struct BackupDialog {
-    text: &'static str,
     program: Vec<String>,
 }
 
 impl BackupDialog {
     pub fn new(program: Vec<String>) -> Self {
-        let names_cluster = program.iter().any(|word| word.starts_with("--endpoints"));
-        let text = match names_cluster {
-            true => {
-                "The backup agent takes a backup now and verifies it. The cluster is not changed."
-            }
-            false => {
-                "Backs up the cluster that this command is configured for. The cluster is not changed."
-            }
-        };
-        Self { text, program }
+        Self { program }
     }
 
     fn command_line(&self) -> String {
@@ -71,7 +63,12 @@ impl Overlay for BackupDialog {
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let theme = &world.look.theme;
         let width = text_width(buffer.area, WIDTH);
-        let mut lines = paragraph(self.text, width, theme.text, &world.look.symbols);
+        let text = if has_flag(&self.program, Flag::Endpoints) {
+            "The backup agent takes a backup now and verifies it. The cluster is not changed."
+        } else {
+            "Backs up the cluster that this command is configured for. The cluster is not changed."
+        };
+        let mut lines = paragraph(text, width, theme.text, &world.look.symbols);
 
         lines.extend(paragraph(&last_backup(world), width, theme.text, &world.look.symbols));
         lines.push(Line::default());
