@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_advice::Place;
 
-use super::value::NO_RESPONSE_YET;
 use super::{
     Address, Audit, ClusterId, Failure, InactivePeer, MemberId, MemberLoad, MemberState,
     Misdirected, PeerReport, Progress, Quorum, Refusal, Totals, Value,
@@ -17,7 +16,7 @@ use super::{
 use quorate_advice::text::printable;
 
 /// Everything known about a cluster at one moment.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterSnapshot {
     pub at: Timestamp,
     /// How this program reaches the cluster.
@@ -60,29 +59,7 @@ pub struct ClusterSnapshot {
 impl ClusterSnapshot {
     /// The snapshot before any response.
     pub fn empty() -> Self {
-        fn waiting<T>() -> Value<T> {
-            Value::unknown(NO_RESPONSE_YET)
-        }
-        Self {
-            at: Timestamp::UNIX_EPOCH,
-            access: Access::default(),
-            round: 0,
-            cluster_id: waiting(),
-            leader: waiting(),
-            term: waiting(),
-            revision: waiting(),
-            quorum: waiting(),
-            is_serving: waiting(),
-            is_committing: waiting(),
-            alarms: waiting(),
-            puts_per_second: waiting(),
-            revisions_per_second: waiting(),
-            leader_changes: LeaderChanges::default(),
-            members: Vec::new(),
-            unmatched_endpoints: Vec::new(),
-            dissenting_member_lists: Vec::new(),
-            audit: Audit::default(),
-        }
+        Self::default()
     }
 
     pub fn member(&self, id: MemberId) -> Option<&MemberSnapshot> {

@@ -26,6 +26,13 @@ pub enum Value<T> {
     },
 }
 
+/// A value that has not been polled yet.
+impl<T> Default for Value<T> {
+    fn default() -> Self {
+        Self::unknown(NO_RESPONSE_YET)
+    }
+}
+
 impl<T> Value<T> {
     /// An unknown value with its reason.
     pub fn unknown(reason: impl Into<String>) -> Self {
