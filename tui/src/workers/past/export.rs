@@ -18,8 +18,10 @@ pub async fn run(export: &Export, view: &View, progress: &Progress) -> Result<St
         encryption: export.encryption.clone(),
         ..Settings::new(Vec::new())
     };
-    let judge = |key: &[u8], value: &[u8]| {
-        if settings.is_value_hidden(key, value) { export.hidden_values } else { Verdict::Write }
+    let judge = |key: &[u8], value: &[u8]| match export.hidden_values {
+        Verdict::Write => Verdict::Write,
+        verdict if settings.is_value_hidden(key, value) => verdict,
+        _ => Verdict::Write,
     };
     let selection = export.selection.to_selection();
     match json::export(view, &selection, &export.path, judge, progress).await {
