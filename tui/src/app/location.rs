@@ -10,7 +10,8 @@ use quorate_observe::{Measure, MemberId};
 use crate::past::Origin;
 
 /// A screen, and what to select on it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Location {
     /// The overview: members and the top findings.
     Members,
@@ -52,6 +53,7 @@ pub enum Location {
     /// How the live keys below a prefix differ from the earlier state.
     Changes(Vec<u8>),
     /// How one live key differs from the earlier state.
+    #[strum(serialize = "diff")]
     ChangedKey(Vec<u8>),
 }
 

@@ -26,8 +26,10 @@ pub fn with_unlabelled(mut hints: Vec<Hint>, others: &[Action]) -> Vec<Hint> {
 pub trait Screen: Debug + Send {
     fn location(&self) -> Location;
 
-    /// The screen's segment of the breadcrumb in the header.
-    fn breadcrumb(&self, world: &World) -> String;
+    /// The screen's segment of the breadcrumb in the header. By default, it is the name of its location.
+    fn breadcrumb(&self, _world: &World) -> String {
+        <&str>::from(self.location()).to_owned()
+    }
 
     /// The keys that work here, the most useful first.
     fn hints(&self, world: &World) -> Vec<Hint>;

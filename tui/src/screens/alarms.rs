@@ -25,9 +25,7 @@ pub struct Alarms {
 
 impl Alarms {
     fn selected<'a>(&self, world: &'a World) -> Option<&'a Alarm> {
-        let row = self.list.row(&rows(world)).map(|row| row.id.clone())?;
-        let mut alarms = world.cluster.alarms.last().into_iter().flatten();
-        alarms.find(|alarm| format!("{} {}", alarm.kind.label(), alarm.member) == row)
+        world.cluster.alarms.last()?.get(self.list.position(&rows(world))?)
     }
 }
 
@@ -48,10 +46,6 @@ fn rows(world: &World) -> Vec<Row> {
 impl Screen for Alarms {
     fn location(&self) -> Location {
         Location::Alarms
-    }
-
-    fn breadcrumb(&self, _world: &World) -> String {
-        "alarms".into()
     }
 
     fn hints(&self, world: &World) -> Vec<Hint> {

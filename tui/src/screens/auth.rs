@@ -140,10 +140,6 @@ impl Screen for Access {
         Location::Auth
     }
 
-    fn breadcrumb(&self, _world: &World) -> String {
-        "auth".into()
-    }
-
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let hints = vec![
             (Action::NextPart, TABS[(self.tab + 1) % TABS.len()]),

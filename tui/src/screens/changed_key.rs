@@ -78,10 +78,6 @@ impl Screen for ChangedKey {
         Location::ChangedKey(self.key.clone())
     }
 
-    fn breadcrumb(&self, _world: &World) -> String {
-        "diff".into()
-    }
-
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let hints = vec![
             (Action::Menu, "restore"),

@@ -20,10 +20,6 @@ pub struct Events {
     list: List,
 }
 
-fn id(event: &Event) -> String {
-    format!("{} {}", event.at, event.text)
-}
-
 /// The event's time of day. An event derived from metrics shows its age instead, because only the order of such events
 /// is reliable.
 pub(super) fn time(event: &Event, world: &World) -> String {
@@ -50,7 +46,8 @@ fn rows(world: &World) -> Vec<Row> {
             source_cell(event.source, theme.quiet),
             Cell::text(text.into_owned(), theme.text),
         ];
-        Row { id: id(event), sign: Some(look.event_sign(weight)), cells }
+        let id = format!("{} {}", event.at, event.text);
+        Row { id, sign: Some(look.event_sign(weight)), cells }
     };
     world.timeline.events().rev().map(row).collect()
 }
@@ -58,10 +55,6 @@ fn rows(world: &World) -> Vec<Row> {
 impl Screen for Events {
     fn location(&self) -> Location {
         Location::Events
-    }
-
-    fn breadcrumb(&self, _world: &World) -> String {
-        "events".into()
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
@@ -77,9 +70,8 @@ impl Screen for Events {
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         let rows = rows(world);
         if action == Action::Open {
-            let row = self.list.row(&rows);
-            let mut events = world.timeline.events();
-            let event = row.and_then(|row| events.find(|event| id(event) == row.id));
+            let event =
+                self.list.position(&rows).and_then(|at| world.timeline.events().rev().nth(at));
             let location = event.and_then(|event| event.places.first());
             return location.map(|location| Request::Go(location.into())).into_iter().collect();
         }

@@ -333,10 +333,6 @@ impl Screen for Findings {
         Location::Findings(None)
     }
 
-    fn breadcrumb(&self, _world: &World) -> String {
-        "findings".into()
-    }
-
     fn hints(&self, world: &World) -> Vec<Hint> {
         let mut hints = Vec::new();
         if !self.items().is_empty() {

@@ -136,10 +136,7 @@ impl LeaseScreen {
     }
 
     fn selected_key(&self, world: &World) -> Option<Vec<u8>> {
-        let rows = self.key_rows(world);
-        let id = &self.keys.row(&rows)?.id;
-        let mut keys = self.leases.iter().flat_map(|all| &all.rows).flat_map(|lease| &lease.keys);
-        keys.find(|key| key.escape_ascii().to_string() == *id).cloned()
+        self.opened()?.keys.get(self.keys.position(&self.key_rows(world))?).cloned()
     }
 }
 

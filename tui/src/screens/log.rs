@@ -98,10 +98,6 @@ impl Screen for LogScreen {
         Location::Log { name: self.name.clone(), data_dir: self.data_dir.clone() }
     }
 
-    fn breadcrumb(&self, _world: &World) -> String {
-        "log".into()
-    }
-
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let movement =
             if self.is_paused { (Action::Last, "follow") } else { (Action::PageUp, "earlier") };

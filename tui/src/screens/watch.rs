@@ -90,17 +90,14 @@ impl Watch {
                 };
                 let (revision, version) =
                     (change.revision.unsigned_abs(), change.version.unsigned_abs());
-                Row {
-                    id: format!("{revision} {}", change.key.escape_ascii()),
-                    sign: None,
-                    cells: vec![
-                        Cell::count(revision, theme.quiet),
-                        Cell::text(label, style),
-                        Cell::text(printable(&change.key), theme.text),
-                        number_cell(change.size, bytes(change.size)),
-                        number_cell(version, count(version)),
-                    ],
-                }
+                let cells = vec![
+                    Cell::count(revision, theme.quiet),
+                    Cell::text(label, style),
+                    Cell::text(printable(&change.key), theme.text),
+                    number_cell(change.size, bytes(change.size)),
+                    number_cell(version, count(version)),
+                ];
+                Row::new(format!("{revision} {}", change.key.escape_ascii()), cells)
             }
             Event::Missed(from) => Row {
                 id: format!("missed {from}"),
@@ -118,15 +115,10 @@ impl Watch {
     }
 
     fn selected(&self, world: &World) -> Option<&Change> {
-        let rows = self.rows(world);
-        let id = &self.list.row(&rows)?.id;
-        self.events.iter().find_map(|event| match event {
-            Event::Change(change) => {
-                let own = format!("{} {}", change.revision, change.key.escape_ascii());
-                (own == *id).then_some(change)
-            }
+        match &self.events[self.list.position(&self.rows(world))?] {
+            Event::Change(change) => Some(change),
             Event::Missed(_) => None,
-        })
+        }
     }
 }
 

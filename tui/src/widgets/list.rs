@@ -83,6 +83,12 @@ impl List {
         shown.get(self.at(&shown)).copied()
     }
 
+    /// The position of the selected row in `rows`, and so of the item that it was built from.
+    pub fn position(&self, rows: &[Row]) -> Option<usize> {
+        let id = &self.row(rows)?.id;
+        rows.iter().position(|row| row.id == *id)
+    }
+
     /// The rows in the viewport that was last drawn.
     pub fn in_view<'a>(&self, rows: &'a [Row]) -> Vec<&'a Row> {
         let window = self.scroll.drawn();

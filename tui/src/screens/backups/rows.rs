@@ -81,7 +81,7 @@ pub fn points<'a>(backups: &'a Backups, timeline: &'a Timeline) -> Vec<Point<'a>
 }
 
 impl Point<'_> {
-    pub fn id(self) -> String {
+    fn id(self) -> String {
         match self {
             Self::Window(window) => format!("window {}", window.from),
             Self::Backup(backup) => backup.id.clone(),

@@ -97,8 +97,8 @@ impl BackupsScreen {
 
     fn open_point(&self, world: &World) -> Option<Request> {
         let (backups, timeline) = self.backups().zip(self.selected_timeline(world))?;
-        let id = self.points.row(&self.point_rows(world))?.id.clone();
-        Some(match points(backups, timeline).into_iter().find(|point| point.id() == id)? {
+        let at = self.points.position(&self.point_rows(world))?;
+        Some(match points(backups, timeline)[at] {
             Point::Window(window) => {
                 Request::open(TimePicker::new(timeline.id.clone(), window.clone()))
             }
@@ -184,10 +184,6 @@ impl BackupsScreen {
 impl Screen for BackupsScreen {
     fn location(&self) -> Location {
         Location::Backups
-    }
-
-    fn breadcrumb(&self, _world: &World) -> String {
-        "backups".into()
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {

@@ -121,8 +121,7 @@ impl Changes {
     }
 
     fn selected(&self, world: &World) -> Option<&Group> {
-        let id = self.list.row(&self.rows(world))?.id.clone();
-        self.groups.iter().find(|group| self.id(&group.item) == id)
+        self.groups.get(self.list.position(&self.rows(world))?)
     }
 
     fn selection(&self, group: &Group) -> KeySelection {
@@ -167,10 +166,6 @@ impl Changes {
 impl Screen for Changes {
     fn location(&self) -> Location {
         Location::Changes(self.root.clone())
-    }
-
-    fn breadcrumb(&self, _world: &World) -> String {
-        "changes".into()
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {

@@ -85,9 +85,7 @@ impl Keys {
     }
 
     fn selected_row<'a>(&'a self, world: &World) -> Option<TreeRow<'a>> {
-        let rows = self.rows(world);
-        let id = &self.list.row(&rows)?.id;
-        self.root.rows().get(rows.iter().position(|row| row.id == *id)?).copied()
+        self.root.rows().get(self.list.position(&self.rows(world))?).copied()
     }
 
     /// Only the live cluster has leases to open.

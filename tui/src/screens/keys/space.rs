@@ -217,7 +217,6 @@ impl Space {
 
     pub fn selected(&self, world: &World) -> Option<Item> {
         let (items, rows): (Vec<_>, Vec<_>) = self.items(world).into_iter().unzip();
-        let id = &self.list.row(&rows)?.id;
-        items.into_iter().nth(rows.iter().position(|row| row.id == *id)?)
+        items.into_iter().nth(self.list.position(&rows)?)
     }
 }

@@ -71,10 +71,6 @@ impl Screen for Members {
         Location::Members
     }
 
-    fn breadcrumb(&self, _world: &World) -> String {
-        "members".into()
-    }
-
     fn hints(&self, world: &World) -> Vec<Hint> {
         let other_panel = if self.is_in_findings { "members" } else { "findings" };
         let mut hints = vec![(Action::Open, "open")];
@@ -115,11 +111,7 @@ impl Screen for Members {
                 return vec![Request::Go(Location::Findings(number))];
             }
             Action::Open => {
-                return self
-                    .selected(world)
-                    .map(|id| Request::Go(Location::Member(id)))
-                    .into_iter()
-                    .collect();
+                return Vec::from_iter(self.selected(world).map(Location::Member).map(Request::Go));
             }
             Action::Log => return open_log(self.selected(world), world),
             Action::View => self.is_table = !self.is_table && has_room_for_panels(world),
