@@ -136,9 +136,8 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Adds a job and returns its ID.
-    pub fn add(&mut self, plan: &Plan, label: &'static str, now: Timestamp) -> u64 {
-        let id = self.jobs.len() as u64 + 1;
+    pub fn add(&mut self, plan: &Plan, label: &'static str, now: Timestamp) -> &mut Job {
+        let at = self.jobs.len();
         let step = |step: &plan::Step| JobStep {
             what: step.what.clone(),
             command: step.command.clone(),
@@ -146,7 +145,7 @@ impl Jobs {
         };
         let saves_keys = |step: &plan::Step| matches!(step.action, plan::Action::SaveKeys { .. });
         self.jobs.push(Job {
-            id,
+            id: at as u64 + 1,
             title: plan.title.clone(),
             label,
             steps: plan.steps.iter().map(step).collect(),
@@ -161,7 +160,7 @@ impl Jobs {
                 _ => None,
             }),
         });
-        id
+        &mut self.jobs[at]
     }
 
     pub fn get(&self, id: u64) -> Option<&Job> {

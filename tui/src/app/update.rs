@@ -156,20 +156,16 @@ fn start_action(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request>
         let text = "not started: read-only mode, or another action is running";
         return vec![Request::ShowMessage(text.into())];
     }
-    let id = world.jobs.add(&plan, intent.label(), world.now);
+    let job = world.jobs.add(&plan, intent.label(), world.now);
+    let id = job.id;
     let mut requests = vec![Request::Do(match intent {
         Intent::Restore(restore) => Effect::Restore { id, plan, query_id: restore.query_id },
         Intent::Replace { rejoin, .. } => {
-            if let Some(job) = world.jobs.get_mut(id) {
-                job.rejoin = Some(rejoin.clone());
-            }
+            job.rejoin = Some(rejoin.clone());
             Effect::Begin { id, plan }
         }
         Intent::Operation(operation) => {
-            let undo = Undo::of(operation, world.replaced.take());
-            if let Some(job) = world.jobs.get_mut(id) {
-                job.undo = undo;
-            }
+            job.undo = Undo::of(operation, world.replaced.take());
             Effect::Begin { id, plan }
         }
     })];

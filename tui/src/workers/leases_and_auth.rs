@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use futures::future::try_join_all;
 use quorate_client::proto::authpb::permission::Type;
 use quorate_client::proto::etcdserverpb::LeaseTimeToLiveResponse;
-use quorate_client::{Client, ClientError, Code, EtcdError};
+use quorate_client::{Client, Code, EtcdError};
 use quorate_keyspace::Pacer;
 
+use super::source::ReadError;
 use crate::query::{Auth, Grant, Lease, Leases, Role, User};
 
 /// The maximum number of leases loaded. A cluster may have many thousands.
@@ -20,7 +21,7 @@ const KEYS_MAX: usize = 100;
 const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The leases, sorted by remaining TTL.
-pub async fn leases(client: &Client, pacer: &Pacer) -> Result<Leases, ClientError> {
+pub async fn leases(client: &Client, pacer: &Pacer) -> Result<Leases, ReadError> {
     let client = client.lease();
     let list = pacer.run(client.list()).await?.leases;
     let n_total = list.len() as u64;
@@ -29,7 +30,7 @@ pub async fn leases(client: &Client, pacer: &Pacer) -> Result<Leases, ClientErro
         let requests = batch.iter().map(|lease| client.time_to_live(lease.id, true));
         match pacer.run(try_join_all(requests)).await {
             Ok(batch) => responses.extend(batch),
-            Err(error) if responses.is_empty() => return Err(error),
+            Err(error) if responses.is_empty() => return Err(error.into()),
             Err(_) => break,
         }
         if begun.elapsed() > TIME_MAX {
@@ -42,7 +43,7 @@ pub async fn leases(client: &Client, pacer: &Pacer) -> Result<Leases, ClientErro
 }
 
 /// One lease, or none if it has expired.
-pub async fn one_lease(client: &Client, id: i64) -> Result<Leases, ClientError> {
+pub async fn one_lease(client: &Client, id: i64) -> Result<Leases, ReadError> {
     let rows = Vec::from_iter(to_lease(client.lease().time_to_live(id, true).await?));
     Ok(Leases { n_total: rows.len() as u64, rows })
 }
@@ -56,12 +57,12 @@ fn to_lease(lease: LeaseTimeToLiveResponse) -> Option<Lease> {
 }
 
 /// Users, roles and their permissions.
-pub async fn auth(client: &Client, pacer: &Pacer) -> Result<Auth, ClientError> {
+pub async fn auth(client: &Client, pacer: &Pacer) -> Result<Auth, ReadError> {
     let auth_client = client.auth();
     let is_on = match auth_client.status().await {
         Ok(response) => Some(response.enabled),
         Err(error) if error.code() == Code::Unimplemented => None,
-        Err(error) => return Err(error),
+        Err(error) => return Err(error.into()),
     };
     let mut auth = Auth { is_on, ..Auth::default() };
     for name in auth_client.user_list().await?.users {
@@ -69,14 +70,14 @@ pub async fn auth(client: &Client, pacer: &Pacer) -> Result<Auth, ClientError> {
             Ok(user) => auth.users.push(User { name, roles: user.roles }),
             // Deleted after the list was read.
             Err(error) if error.etcd() == Some(EtcdError::UserNameNotFound) => {}
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
     }
     for name in auth_client.role_list().await?.roles {
         let grants = match pacer.run(auth_client.role_get(&name)).await {
             Ok(role) => role.perm,
             Err(error) if error.etcd() == Some(EtcdError::RoleNameNotFound) => continue,
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         };
         let grant = |grant: quorate_client::proto::authpb::Permission| Grant {
             may_read: grant.perm_type() != Type::Write,

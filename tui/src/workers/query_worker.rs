@@ -11,12 +11,13 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::deleted_key::deleted;
+use super::leases_and_auth::{auth, leases, one_lease};
 use super::prefix::KeySource;
 use super::source::ReadError;
 use super::tasks::{Replier, Tasks};
 use super::watch::watch;
 use super::write_sample::write_sample;
-use super::{Source, leases_and_auth, lock_leases, log, prefix, preview, search, space};
+use super::{Source, lock_leases, log, prefix, preview, search, space};
 use crate::app::Message;
 use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::replay::NOTE;
@@ -137,18 +138,9 @@ async fn answer(source: &mut Source, query: Query, replier: &Replier) -> Respons
             Ok(Reply::Lease { n_keys: lease.keys.len() as u64 })
         }
         Query::WriteSample => Ok(Reply::WriteSample(write_sample(&source.best().await?).await?)),
-        Query::Leases => {
-            let leases = leases_and_auth::leases(&source.best().await?, &source.pacer).await;
-            Ok(Reply::Leases(leases.map_err(|error| error.message())?))
-        }
-        Query::OneLease { id } => {
-            let leases = leases_and_auth::one_lease(&source.best().await?, id).await;
-            Ok(Reply::Leases(leases.map_err(|error| error.message())?))
-        }
-        Query::Auth => {
-            let auth = leases_and_auth::auth(&source.best().await?, &source.pacer).await;
-            Ok(Reply::Auth(auth.map_err(|error| error.message())?))
-        }
+        Query::Leases => Ok(Reply::Leases(leases(&source.best().await?, &source.pacer).await?)),
+        Query::OneLease { id } => Ok(Reply::Leases(one_lease(&source.best().await?, id).await?)),
+        Query::Auth => Ok(Reply::Auth(auth(&source.best().await?, &source.pacer).await?)),
         Query::Watch { .. } | Query::Log { .. } => Err("a stream has no single reply".into()),
     }
 }
