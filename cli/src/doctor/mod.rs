@@ -2,7 +2,6 @@
 
 mod bundle;
 mod diagnosis;
-mod endpoints;
 mod other_hosts;
 mod run;
 mod session;

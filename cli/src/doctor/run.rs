@@ -9,9 +9,7 @@ use quorate_cluster::audit::{
     Method, examine_host_alone,
 };
 use quorate_cluster::findings::Thresholds;
-use quorate_context::connection::{
-    ConnectionError, ConnectionFlags, Intent, Secret, unknown_etcdctl_variables,
-};
+use quorate_context::connection::{ConnectionFlags, Secret, unknown_etcdctl_variables};
 use quorate_context::{Context, Error, Result, Ui};
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
 use std::path::PathBuf;
@@ -97,7 +95,9 @@ pub async fn view(request: Request, context: &Context) -> Reply {
     login.etcdctl.user = Some(Secret(request.user));
     login.etcdctl.password = Some(Secret(request.password));
     let context = &Context { connection: context.connection.with_flags(login), ..context.clone() };
-    let (view, _) = look(&args, context, (&Thresholds::default(), HostScope::WholeHost)).await;
+    let session = Session::open(context).await.ok().and_then(Result::ok);
+    let view =
+        look(&args, context, session.as_ref(), &Thresholds::default(), HostScope::WholeHost).await;
     Reply { view: Box::new(view), program: context.place.program.clone() }
 }
 
@@ -105,14 +105,14 @@ pub async fn view(request: Request, context: &Context) -> Reply {
 async fn look(
     args: &Args,
     context: &Context,
-    (thresholds, scope): (&Thresholds, HostScope),
-) -> (ClusterSnapshot, Result<Session>) {
-    let session = Session::open(context).await;
-    let cluster = match &session {
-        Ok(session) => observe(args, session, thresholds, scope).await,
-        Err(_) => examine_host_alone(scope, &context.place).await,
-    };
-    (cluster, session)
+    session: Option<&Session>,
+    thresholds: &Thresholds,
+    scope: HostScope,
+) -> ClusterSnapshot {
+    match session {
+        Some(session) => observe(args, session, thresholds, scope).await,
+        None => examine_host_alone(scope, &context.place).await,
+    }
 }
 
 async fn with_other_hosts(
@@ -144,13 +144,9 @@ async fn diagnose(args: &Args, context: &Context) -> Result<u8> {
         connection if connection.is_named() => HostScope::Cluster,
         _ => HostScope::WholeHost,
     };
-    // Examining this host alone would give a verdict on a cluster that may not be meant.
-    if let Err(error @ ConnectionError::TwoClusters { .. }) =
-        context.connection.choose(Intent::Watch).await
-    {
-        return Err(error.into_error(UNKNOWN));
-    }
-    let (mut cluster, session) = Box::pin(look(args, context, (&thresholds, scope))).await;
+    let session = Box::pin(Session::open(context)).await?;
+    let mut cluster =
+        Box::pin(look(args, context, session.as_ref().ok(), &thresholds, scope)).await;
     if !args.ssh.is_empty() {
         cluster = Box::pin(with_other_hosts(ui, args, cluster, session.as_ref().ok())).await?;
     }

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use quorate_client::{Client, Config, Patience};
-use quorate_context::connection::{ConnectionError, Intent};
+use quorate_context::connection::{Chosen, ConnectionError, ConnectionFlags, Intent};
 use quorate_context::{Context, Error, Result};
-
-use super::endpoints;
 
 /// The exit code if the cluster could not be checked. It cannot be 1 or 2, which monitoring systems interpret as
 /// warning and critical.
@@ -33,22 +31,25 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub async fn open(context: &Context) -> Result<Self> {
+    /// After the inner error, this host can still be examined. After the outer one, that would give a verdict on a cluster that
+    /// may not be meant.
+    pub async fn open(context: &Context) -> Result<Result<Self>> {
         let mut connection = context.connection.clone();
         if connection.flags().lacks_password() {
-            let password = quorate_ctl::ask_password(&context.ui, "Password: ")
-                .map_err(|failure| Error::new(UNKNOWN, failure.text))?;
-            connection = connection.with_password(password);
+            match quorate_ctl::ask_password(&context.ui, "Password: ") {
+                Ok(password) => connection = connection.with_password(password),
+                Err(failure) => return Ok(Err(Error::new(UNKNOWN, failure.text))),
+            }
         }
-        if let Some(flags) = endpoints::of_local_members(&connection).await {
-            context
-                .ui
-                .note(format!("using this host's members at {}", flags.endpoints().join(", ")));
-            connection = connection.with_flags(flags);
+        match connection.choose(Intent::Watch).await {
+            Ok(chosen) => Ok(Self::connect(chosen, &connection.flags(), context).await),
+            Err(error @ ConnectionError::TwoClusters { .. }) => Err(unusable(error)),
+            Err(error) => Ok(Err(unusable(error))),
         }
-        let unusable = |error: ConnectionError| error.into_error(UNKNOWN);
-        let chosen = connection.choose(Intent::Watch).await.map_err(unusable)?;
-        if !connection.flags().is_local() {
+    }
+
+    async fn connect(chosen: &Chosen, flags: &ConnectionFlags, context: &Context) -> Result<Self> {
+        if !flags.is_local() {
             chosen.target.notes.iter().for_each(|note| context.ui.note(note));
         }
         let config =
@@ -57,8 +58,12 @@ impl Session {
         Ok(Self {
             client: client.map_err(|error| Error::new(UNKNOWN, error.message()))?,
             metrics_urls: chosen.metrics_urls(),
-            timeout: connection.flags().etcdctl.command_timeout.unwrap_or(REQUEST_TIMEOUT),
+            timeout: flags.etcdctl.command_timeout.unwrap_or(REQUEST_TIMEOUT),
             context: context.clone(),
         })
     }
+}
+
+fn unusable(error: ConnectionError) -> Error {
+    error.into_error(UNKNOWN)
 }

@@ -115,7 +115,10 @@ fn check_store(copy: &Release<'_>, original_id: u64) -> Result<()> {
     };
     let list = agent(format!("list --cluster-id {original_id:x} --output json"))?;
     ensure!(list.contains("snapshot") && !list.contains("rescued"), "{list}");
-    let error = agent("fetch latest /tmp/latest.db".into()).err().context("one cluster is live")?;
+    // The pod's variable names the copy, so the flag replaces it with an address that neither cluster has.
+    let error = agent("fetch latest /tmp/latest.db --endpoints 127.0.0.1:1".into())
+        .err()
+        .context("one cluster is live")?;
     ensure!(error.to_string().contains("backups of 2 clusters"), error);
     let check = "exec deployment/db-backup -- quorate backup check";
     wait_for("the backups to be healthy", || copy.namespace.kubectl(check)).map(drop)

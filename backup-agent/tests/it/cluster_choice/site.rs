@@ -180,6 +180,25 @@ impl Site {
         self
     }
 
+    /// Installs two members of one cluster. Both lead to the wanted one.
+    pub fn with_two_members(self) -> Self {
+        let peers = [free_url(), free_url()];
+        let cluster = format!("--initial-cluster m={},n={}", peers[0], peers[1]);
+        for (name, url, peer) in
+            [("m", self.wanted.url(), &peers[0]), ("n", &self.wanted.second_url, &peers[1])]
+        {
+            let start = format!(
+                "/usr/bin/etcd --name {name} --data-dir /{name} --listen-client-urls {url} {cluster} \
+                 --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}"
+            );
+            self.write(
+                &format!("etc/systemd/system/etcd-{name}.service"),
+                &format!("[Service]\nExecStart={start}\n"),
+            );
+        }
+        self
+    }
+
     /// Names the store, so that the service's settings do not apply.
     pub fn with_own_store(mut self) -> Self {
         self.variables.push(("QUORATE_BACKUP_STORE", self.store()));

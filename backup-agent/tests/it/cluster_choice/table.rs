@@ -132,6 +132,19 @@ fn this_hosts_member() {
 }
 
 #[test]
+fn several_members_of_one_cluster() {
+    let site = Site::new(&[]).with_two_members();
+    for line in READERS {
+        site.assert_uses_wanted(line);
+    }
+    for line in ["doctor", "--once"] {
+        let notes = site.run(line).stderr;
+        assert_eq!(notes.matches("using this host's members at").count(), 1, "{notes}");
+        assert!(notes.contains(site.wanted.url()) && notes.contains(&site.wanted.second_url));
+    }
+}
+
+#[test]
 fn the_service() {
     check(Service, &[]);
 }

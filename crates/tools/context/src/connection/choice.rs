@@ -6,13 +6,13 @@ use std::time::Duration;
 use quorate_cluster::connection::includes;
 use tokio::sync::OnceCell;
 
-use super::chosen::{Chosen, Intent, at_default, detect, resolve};
+use super::chosen::{Chosen, at_default, detect, resolve};
 use super::error::{ConnectionError, Result};
 use super::flags::{ConnectionFlags, Secret};
 use super::identity::reaches;
 use super::profile::{Profile, ProfileError};
 use super::sources::{Origin, Purpose, Service, Sources};
-use super::target::Target;
+use super::target::{Intent, Target};
 
 /// Longer than etcdctl's, because a backup is not tried again at once.
 const BACKUP_DIAL_TIMEOUT: Duration = Duration::from_secs(3);

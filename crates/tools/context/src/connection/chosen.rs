@@ -8,16 +8,7 @@ use super::error::{ConnectionError, Result};
 use super::flags::{ConnectionFlags, DEFAULT_ENDPOINT};
 use super::identity::{are_different, cluster_id};
 use super::sources::Origin;
-use super::target::{Target, TargetError};
-
-/// What a command does with a cluster that it has detected. The cluster is the same for both.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Intent {
-    /// It may store or change data, so it refuses an ordinary user's server that could pass for this host's member.
-    Use,
-    /// It only warns of that. Monitoring runs it every minute, so it also leaves no rejected connection in etcd's log.
-    Watch,
-}
+use super::target::{Intent, Target, client_urls};
 
 #[derive(Clone, Debug)]
 pub struct Chosen {
@@ -37,15 +28,14 @@ impl Chosen {
     /// Separate URLs for the members' metrics, as given or detected.
     pub fn metrics_urls(&self) -> Vec<String> {
         match &self.flags.own.metrics_urls[..] {
-            [] => self.target.metrics_urls().to_vec(),
+            [] => self.target.metrics_urls.clone(),
             given => given.to_vec(),
         }
     }
 
     /// Every address at which this cluster is known here.
     pub(super) fn urls(&self) -> Vec<String> {
-        let Some(member) = &self.target.member else { return self.endpoints.clone() };
-        [&member.endpoints[..], &member.advertised_client_urls].concat()
+        self.target.member.as_ref().map_or_else(|| self.endpoints.clone(), client_urls)
     }
 
     /// For a probe, which reports a missing password as a cluster that does not respond.
@@ -120,7 +110,7 @@ pub(super) fn at_default(flags: ConnectionFlags, target: Target) -> Chosen {
 
 pub(super) async fn detect(flags: ConnectionFlags, intent: Intent) -> Result<Chosen> {
     let config = flags.clone().without_login().config(vec![DEFAULT_ENDPOINT.to_owned()])?;
-    let target: std::result::Result<Target, TargetError> = match intent {
+    let target = match intent {
         Intent::Use => Target::choose(&config).await.and_then(Target::require_trusted),
         Intent::Watch => Target::choose_quietly(&config).await,
     };

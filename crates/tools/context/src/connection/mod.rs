@@ -30,10 +30,10 @@ mod sources_tests;
 mod target;
 
 pub use choice::Connection;
-pub use chosen::{Chosen, Intent};
+pub use chosen::Chosen;
 pub use discovery::{Discovered, discover};
 pub use error::ConnectionError;
 pub use flags::{ConnectionFlags, DEFAULT_ENDPOINT, EtcdctlFlags, HEADING, OwnFlags, Secret};
 pub use profile::{Profile, ProfileError, Profiles, from_home};
 pub use sources::{Origin, Purpose, Service, Sources, etcdctl_variable, unknown_etcdctl_variables};
-pub use target::{Target, TargetError};
+pub use target::{Intent, Target, TargetError};

@@ -4,11 +4,11 @@ use quorate_client::Config;
 use quorate_cluster::connection::includes;
 
 use super::choice::Connection;
-use super::chosen::{Chosen, Intent, detect, resolve};
+use super::chosen::{Chosen, detect, resolve};
 use super::error::{ConnectionError, Result};
 use super::identity::reaches;
 use super::sources::{Origin, Service};
-use super::target::members_urls;
+use super::target::{Intent, members_urls};
 
 impl Connection {
     /// Applies the service's connection settings to a command that works on this host's cluster, whatever is named.

@@ -7,11 +7,23 @@ use quorate_client::{Client, Config, Obstacle, Patience, diagnose};
 use quorate_cluster::connection::{are_one_cluster, includes, with_detected_tls};
 use quorate_host::installation::{
     DetectError, Detection, HELD_BY_RECOVERY, Installation, ProblemKind, UntrustedListener, detect,
-    foreign_listener, host_root, is_held_by_recovery, untrusted_listener,
+    detect_with_ephemeral, foreign_listener, host_root, is_held_by_recovery, port_holder,
+    untrusted_listener,
 };
+
+use super::flags::DEFAULT_ENDPOINT;
 
 /// The default endpoint is on loopback, where a response takes milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a command does with a cluster that it has detected. The cluster is the same for both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// It may store or change data, so it refuses an ordinary user's server that could pass for this host's member.
+    Use,
+    /// It only warns of that. Monitoring runs it every minute, so it also leaves no rejected connection in etcd's log.
+    Watch,
+}
 
 /// What was detected. The default leaves a configuration as it is.
 #[derive(Clone, Debug, Default)]
@@ -30,13 +42,21 @@ pub struct Target {
     alternatives: Vec<String>,
     /// Empty if the default endpoint was chosen.
     endpoints: Vec<String>,
+    /// The detected members' separate URLs for metrics.
+    pub(super) metrics_urls: Vec<String>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum TargetError {
+    #[error("{0}")]
     Detect(DetectError),
+    #[error("the member {0} has no client URL that is reachable from this host")]
     Unreachable(String),
+    #[error("{listener}, and could be mistaken for {expected}")]
     Untrusted { listener: UntrustedListener, expected: String },
+    #[error(
+        "this host's member is {member}, but another process of the user {user} listens at {endpoint}"
+    )]
     PortTaken { member: String, user: String, endpoint: String },
 }
 
@@ -63,29 +83,6 @@ impl TargetError {
         }
     }
 }
-
-impl std::fmt::Display for TargetError {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Detect(error) => error.fmt(out),
-            Self::Unreachable(member) => write!(
-                out,
-                "the member {member} has no client URL that is reachable from this host"
-            ),
-            Self::Untrusted { listener, expected } => {
-                write!(out, "{listener}, and could be mistaken for {expected}")
-            }
-            Self::PortTaken { member, user, endpoint } => {
-                write!(
-                    out,
-                    "this host's member is {member}, but another process of the user {user} listens at {endpoint}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for TargetError {}
 
 /// How the default endpoint responded.
 #[derive(Clone, Copy, PartialEq)]
@@ -126,7 +123,33 @@ impl Target {
         if member.pid.is_none() && is_held_by_recovery(&host_root()) {
             notes.push(HELD_BY_RECOVERY.to_owned());
         }
-        Ok(Target { member: Some(member), notes, endpoints: vec![endpoint], ..Target::default() })
+        Ok(Target {
+            metrics_urls: member.metrics_urls.clone(),
+            member: Some(member),
+            notes,
+            endpoints: vec![endpoint],
+            ..Target::default()
+        })
+    }
+
+    /// Chooses one of several members of a cluster, and prefers one that runs. A command that watches also gets the others'
+    /// endpoints, because a container's advertised URL may not be reachable from its host.
+    fn of_members(mut members: Vec<Installation>, intent: Intent) -> Result<Target, TargetError> {
+        members.sort_by_key(|member| (member.endpoints.is_empty(), member.pid.is_none()));
+        let first = members.remove(0);
+        members.retain(|member| member.pid.is_some() || first.pid.is_none());
+        let mut target = Target::of_member(first, Vec::new())?;
+        if intent == Intent::Watch {
+            for other in
+                members.into_iter().flat_map(|member| Target::of_member(member, Vec::new()))
+            {
+                target.endpoints.extend(other.endpoints);
+                target.metrics_urls.extend(other.metrics_urls);
+            }
+            target.notes =
+                vec![format!("using this host's members at {}", target.endpoints.join(", "))];
+        }
+        Ok(target)
     }
 
     /// Chooses the default endpoint if a server listens there, or else this host's member. `config` has the default endpoint
@@ -154,11 +177,10 @@ impl Target {
                     ..Target::default()
                 })
             }
-            Err(TargetError::Detect(DetectError::Several(mut members)))
+            Err(TargetError::Detect(DetectError::Several(members)))
                 if are_one_cluster(&members) =>
             {
-                members.sort_by_key(|member| (member.endpoints.is_empty(), member.pid.is_none()));
-                Target::of_member(members.swap_remove(0), Vec::new())
+                Target::of_members(members, Intent::Use)
             }
             chosen => chosen,
         }
@@ -188,6 +210,11 @@ impl Target {
     /// # Errors
     /// As for [`Target::choose`].
     pub(super) async fn choose_quietly(config: &Config) -> Result<Target, TargetError> {
+        if let Some(members) = members_to_watch().await
+            && let Ok(target) = Target::of_members(members, Intent::Watch)
+        {
+            return Ok(target);
+        }
         if config.tls.is_none()
             && let Ok(local) = Target::local().await
             && let Some(member) =
@@ -245,11 +272,6 @@ impl Target {
         }
         config
     }
-
-    /// The detected member's separate metrics URLs.
-    pub(super) fn metrics_urls(&self) -> &[String] {
-        self.member.as_ref().map_or(&[], |member| &member.metrics_urls)
-    }
 }
 
 fn using(member: &Installation, endpoint: &str) -> String {
@@ -258,8 +280,24 @@ fn using(member: &Installation, endpoint: &str) -> String {
 
 /// The client URLs of each member on this host.
 pub(super) async fn members_urls() -> Vec<Vec<String>> {
-    let members = detection().await.installations.into_iter();
-    members.map(|member| [member.endpoints, member.advertised_client_urls].concat()).collect()
+    detection().await.installations.iter().map(client_urls).collect()
+}
+
+pub(super) fn client_urls(member: &Installation) -> Vec<String> {
+    [&member.endpoints[..], &member.advertised_client_urls].concat()
+}
+
+/// This host's members, if there are several of one cluster, or a stopped container that only a watching command looks for.
+/// `None` if another server has the default endpoint.
+async fn members_to_watch() -> Option<Vec<Installation>> {
+    let members = tokio::task::spawn_blocking(detect_with_ephemeral).await.ok()?.installations;
+    let is_ordinary =
+        matches!(&members[..], [only] if only.pid.is_some() || only.has_data_on_host());
+    if is_ordinary || !are_one_cluster(&members) {
+        return None;
+    }
+    let has_default = members.iter().any(|member| includes(&client_urls(member), DEFAULT_ENDPOINT));
+    if has_default || port_holder(DEFAULT_ENDPOINT).is_none() { Some(members) } else { None }
 }
 
 /// Detection may wait for a container runtime.
