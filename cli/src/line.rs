@@ -20,7 +20,7 @@ pub struct Line {
     pub words: Vec<OsString>,
 }
 
-/// The arguments under the file name `quorate-backup-agent`. Saved cron jobs say `backup now` after it.
+/// The arguments under the file name `quorate-backup-agent`. 0.4.0's manual has `backup now` after it, so cron jobs may.
 pub fn of_agent(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.first().is_none_or(|word| word != "backup" && word != "--version") {
         arguments.insert(0, "backup".into());

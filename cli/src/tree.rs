@@ -162,7 +162,7 @@ fn complete(command: clap::Command) -> clap::Command {
     let name = command.get_name().to_owned();
     let command = match Family::of(&name) {
         Some(Family::Doctor) => with_short_help(command, &DOCTOR_SHORT_HELP),
-        Some(Family::Agent) => agent::with_settings(ConnectionFlags::add_to(command)),
+        Some(Family::Agent) => agent::with_settings(command),
         Some(Family::Ctl) => quorate_ctl::with_go_syntax(ConnectionFlags::add_to(command)),
         Some(Family::Dashboard | Family::Offline) | None => command,
     };

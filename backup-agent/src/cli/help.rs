@@ -60,10 +60,10 @@ const SHORT_HELP: &[(&[&str], &[&str])] = &[
     (&["rejoin"], &["endpoints", "replace", "member", "dry-run", "verbose", "yes", "undo"]),
 ];
 
-/// Completes a top-level command, which has its connection flags already.
+/// Completes a top-level command.
 pub fn with_settings(command: Command) -> Command {
     let saved = ConnectionFlags::saved_names();
-    let command = command.mut_args(|arg| match arg.get_long() {
+    let command = ConnectionFlags::add_to(command).mut_args(|arg| match arg.get_long() {
         // clap needs a `'static` name.
         Some(flag) if saved.iter().any(|name| name == flag) => {
             let name = &*variable_of(flag).leak();
@@ -147,7 +147,7 @@ mod tests {
     /// The command with this name, at the top level or under `backup`, with its global flags.
     fn find(name: &str) -> Command {
         let mut tree = crate::cli::Command::augment_subcommands(Command::new("quorate"))
-            .mut_subcommands(|command| with_settings(ConnectionFlags::add_to(command)));
+            .mut_subcommands(with_settings);
         tree.build();
         let backup = tree.find_subcommand("backup").expect("backup");
         tree.find_subcommand(name).or(backup.find_subcommand(name)).expect(name).clone()

@@ -1,23 +1,32 @@
 //! Reads backup stores inside the dashboard's process, with the code of `list`, `fetch` and `check`.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_advice::Place;
+use clap::{FromArgMatches, Subcommand};
+use quorate_advice::{Place, QUORATE, Scratch};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::resolve::Purpose;
 use quorate_cluster::backups::{BackupReader, ReadError, Reading, StateChoice};
 use quorate_context::Context;
+use quorate_context::connection::Connection;
+use quorate_input::environment::Environment;
 use quorate_observe::ClusterId;
 use quorate_observe::agent_json::{Backups, Checked, Fetched};
 use tokio::sync::oneshot;
 use tracing::Dispatch;
 
 use super::check::HealthFlags;
-use super::named_store::{NamedStore, store_of};
+use super::command::Command;
+use super::help::with_settings;
+use super::parse::lacks_store;
+use super::place::flags_to_repeat;
 use super::selection::StateFlags;
+use super::service_store::{Notes, merge_service};
+use super::settings::{Settings, top_level};
 use super::{fetch, list, print};
 
 /// As much as the main thread has, which runs the same code for the commands.
@@ -75,9 +84,45 @@ async fn with_store<T>(
     let store = store_of(words, &context)
         .await
         .map_err(|error| ReadError::InvalidSettings(error.explain().render(&context.place)))?;
-    let NamedStore { flags, repeated } = store.ok_or(ReadError::NoStore)?;
-    let place = Place { flags: repeated, ..context.place };
+    let (flags, place) = store.ok_or(ReadError::NoStore)?;
     work(flags, &place).await.map_err(|error| print::rejected(&error, &place).into())
+}
+
+/// Merges a store's flags, as they are typed, with the settings that `check` would get. The commands in a hint must be written
+/// for the returned place. `None` if neither the flags, the variables nor the service name a store for the cluster of `context`.
+///
+/// It adopts nothing: the service's variables stay in the result, so its keys cannot reach the next store.
+async fn store_of(
+    words: &[String],
+    context: &Context,
+) -> Result<Option<(HealthFlags, Place)>, BackupError> {
+    let tree =
+        Command::augment_subcommands(clap::Command::new(QUORATE)).mut_subcommands(with_settings);
+    let line = [QUORATE, "backup", "check"].into_iter().chain(words.iter().map(String::as_str));
+    let line = Vec::from_iter(line.map(OsString::from));
+    let Some(mut settings) = Settings::of_caller(&tree, &line)? else { return Ok(None) };
+    let mut place = context.place.clone();
+    place.flags = flags_to_repeat(&settings, &Connection::default(), &place, Scratch::SpoolDir);
+
+    settings.add_config_file(&tree)?;
+    let sources = context.connection.sources().clone();
+    let (_, variables) =
+        merge_service(&tree, &mut settings, sources, &context.ui, Notes::Hidden).await?;
+    let matches = match settings.parse(tree) {
+        Err(error) if lacks_store(&error) => return Ok(None),
+        matches => matches.map_err(invalid)?,
+    };
+    let mut flags =
+        HealthFlags::from_arg_matches(top_level(top_level(&matches))).map_err(invalid)?;
+    flags.store.set_environment(Environment::with(variables));
+    Ok(Some((flags, place)))
+}
+
+/// Leaves out the usage of a command that nobody has typed.
+fn invalid(error: clap::Error) -> BackupError {
+    let text = error.to_string();
+    let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+    BackupError::configuration(what.trim(), "Correct the store's URL or flags.")
 }
 
 /// The dashboard owns the terminal.

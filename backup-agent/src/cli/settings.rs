@@ -296,6 +296,11 @@ impl Settings {
     }
 }
 
+/// The matches of the subcommand, if there is one.
+pub fn top_level(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, below)| below)
+}
+
 /// Changes the flags of a command and of its subcommands.
 pub fn map_flags(command: Command, change: &dyn Fn(Arg) -> Arg) -> Command {
     command.mut_args(change).mut_subcommands(|below| map_flags(below, change))

@@ -3,36 +3,55 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_advice::{Flag, VARIABLE_PREFIX, variable_of};
+use clap::FromArgMatches;
+use quorate_advice::{Flag, Place, VARIABLE_PREFIX, variable_of};
 use quorate_backup::system::secret::systemd_credential;
-use quorate_context::connection::{ConnectionFlags, Origin, Purpose, Service, Sources};
+use quorate_context::connection::{
+    ConnectionError, ConnectionFlags, Origin, Profiles, Purpose, Service, Sources,
+};
 use quorate_input::tidy;
 
 use super::service;
-use super::settings::{self, FileEntry};
+use super::settings::{self, FileEntry, Settings, top_level};
 use crate::daemon::MembersFile;
 
 /// Completes the sources of a command that is not about backups. It does not complain of a service that it cannot read.
-pub fn with_backup_sources(sources: Sources) -> Sources {
+pub fn with_backup_sources(mut sources: Sources) -> Sources {
     let config = std::env::var(Flag::Config.variable()).ok();
     let file = config.and_then(|path| settings::read(Path::new(tidy(&path).value)).ok());
-    let backup_files = of_file(&file.unwrap_or_default());
-    let sources = Sources { backup_files, ..with_own_variables(sources) };
-    if sources.origin() != Origin::Host {
-        return sources;
+    sources.backup_files = of_file(&file.unwrap_or_default());
+    sources.backup_variables = own_variables();
+    if sources.origin() == Origin::Host {
+        sources.service = read_service();
     }
-    Sources { service: read_service(), ..sources }
+    sources
 }
 
-pub(super) fn with_own_variables(sources: Sources) -> Sources {
-    let value_of = |flag: &str| std::env::var(variable_of(flag)).ok();
-    Sources { backup_variables: ConnectionFlags::from_settings(value_of), ..sources }
+/// The sources of a backup or recovery command, without the service.
+pub(super) fn of_command(settings: &Settings, place: &Place) -> Result<Sources, ConnectionError> {
+    // An invalid flag is reported once the whole line is parsed.
+    let flags = ConnectionFlags::from_arg_matches(top_level(&settings.typed)).unwrap_or_default();
+    if flags.has_secret() {
+        return Err(ConnectionError::SecretInArguments);
+    }
+    let purpose = match settings.command.as_deref() {
+        Some("run" | "pod") => Purpose::Daemon,
+        _ => Purpose::Backups,
+    };
+    let mut sources = Sources::new(purpose, flags, &Profiles::default_path(), place)?;
+    sources.is_config_typed = settings.is_typed(&Flag::Config.name());
+    sources.backup_variables = own_variables();
+    sources.backup_files = of_file(settings.file());
+    sources.backup_files = sources.backup_files.clone().or(credentials(&sources.given()));
+    Ok(sources)
 }
 
-/// Adds the config file, and below it the credentials that systemd has given this process.
-pub(super) fn with_files(sources: Sources, file: &[FileEntry]) -> Sources {
-    let sources = Sources { backup_files: of_file(file), ..sources };
-    let given = sources.given();
+fn own_variables() -> ConnectionFlags {
+    ConnectionFlags::from_settings(|flag| std::env::var(variable_of(flag)).ok())
+}
+
+/// The credentials that systemd has given this process, to complete the `given` settings.
+fn credentials(given: &ConnectionFlags) -> ConnectionFlags {
     let mut credentials = ConnectionFlags::default();
     credentials.etcdctl.cacert = systemd_credential("tls-ca");
     if given.etcdctl.cert.is_some() {
@@ -45,7 +64,7 @@ pub(super) fn with_files(sources: Sources, file: &[FileEntry]) -> Sources {
     if given.lacks_password() {
         credentials.own.password_file = systemd_credential("password");
     }
-    Sources { backup_files: sources.backup_files.clone().or(credentials), ..sources }
+    credentials
 }
 
 fn of_file(file: &[FileEntry]) -> ConnectionFlags {

@@ -24,6 +24,7 @@ fn each_file_name_is_its_tool() {
         let saved = run(&format!("quorate-backup-agent {words}"));
         assert_eq!(saved.ok(), run(&format!("quorate backup {words}")).ok());
     }
+    assert_eq!(run("quorate-backup-agent backup now -h").ok(), run("quorate backup now -h").ok());
 }
 
 #[test]

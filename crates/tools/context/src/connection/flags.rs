@@ -258,6 +258,10 @@ impl ConnectionFlags {
             || user.as_ref().is_some_and(|Secret(user)| user.contains(':'))
     }
 
+    pub(super) fn has_password(&self) -> bool {
+        self.etcdctl.password.is_some() || self.own.password_file.is_some()
+    }
+
     pub fn lacks_password(&self) -> bool {
         let password = self.etcdctl.password.as_ref().map_or("", |Secret(password)| password);
         let is_missing =

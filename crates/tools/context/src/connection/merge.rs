@@ -80,8 +80,7 @@ impl ConnectionFlags {
             lower.etcdctl.key = None;
         }
         let Some(user) = self.user_name() else {
-            let has_password = self.etcdctl.password.is_some() || self.own.password_file.is_some();
-            return if has_password { lower.without_password() } else { lower };
+            return if self.has_password() { lower.without_password() } else { lower };
         };
         lower.etcdctl.auth_jwt_token = None;
         if !self.lacks_password() || lower.user_name().is_some_and(|other| other != user) {

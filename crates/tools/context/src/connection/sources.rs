@@ -121,67 +121,63 @@ impl Sources {
 
     /// The flags, over their profile.
     fn typed(&self) -> ConnectionFlags {
-        self.flags.clone().or(self.profile.as_ref().map(Profile::connection).unwrap_or_default())
+        self.flags.clone().or(self.profile_flags())
     }
 
+    fn profile_flags(&self) -> ConnectionFlags {
+        self.profile.as_ref().map(Profile::connection).unwrap_or_default()
+    }
+
+    /// In order of precedence.
     fn layers(&self, service: Option<&Service>) -> Vec<(Origin, ConnectionFlags)> {
-        let mut layers = vec![(Origin::Flags, self.flags.clone())];
-        let mut backup = self.backup_settings();
-        if let Some(profile) = &self.profile {
-            layers.push((Origin::Profile, profile.connection()));
+        let shell = self.shell_variables();
+        let backup = match self.profile {
             // The config file's password is for the config file's cluster.
-            backup = self.below_profile(self.backup_variables.clone());
-        }
-        let variables = self.shell_variables();
+            Some(_) => self.below_profile(self.backup_variables.clone()),
+            None => self.backup_settings(),
+        };
         let mut service = service.map(|service| service.flags.clone()).unwrap_or_default();
-        if variables.names_cluster() {
+        if shell.names_cluster() {
             service = service.without_address();
         }
+
+        let mut layers =
+            vec![(Origin::Flags, self.flags.clone()), (Origin::Profile, self.profile_flags())];
         if self.purpose == Purpose::Cluster {
-            let is_named = self.flags.names_cluster() || variables.names_cluster();
-            layers.push((Origin::EtcdctlVariables, variables));
-            // Their password must not go to another server.
-            if !is_named && backup.names_cluster() {
+            // The backups' password must not go to another server.
+            let uses_backup =
+                backup.names_cluster() && !self.flags.names_cluster() && !shell.names_cluster();
+            layers.push((Origin::EtcdctlVariables, shell));
+            if uses_backup {
                 layers.push((Origin::BackupSettings, backup));
             }
             layers.push((Origin::Service, service));
-            return layers;
+        } else {
+            let shell = self.harmless_part(shell, &backup.clone().or(service.clone()));
+            layers.push((Origin::BackupSettings, backup));
+            layers.push((Origin::Service, service));
+            layers.push((Origin::EtcdctlVariables, shell));
         }
-        let variables = self.harmless_part(variables, backup.clone().or(service.clone()));
-        layers.push((Origin::BackupSettings, backup));
-        layers.push((Origin::Service, service));
-        layers.push((Origin::EtcdctlVariables, variables));
         layers
     }
 
     /// Leaves out the variables of etcdctl that would break a backup's `saved` settings.
     fn harmless_part(
         &self,
-        mut variables: ConnectionFlags,
-        saved: ConnectionFlags,
+        mut shell: ConnectionFlags,
+        saved: &ConnectionFlags,
     ) -> ConnectionFlags {
-        let own = self.typed().or(saved.clone());
-        // A user would replace the certificate's identity, and nobody is there to type a password.
-        let has_identity = own.etcdctl.cert.is_some() && own.user_name().is_none();
-        let has_password = own.etcdctl.password.is_some() || own.own.password_file.is_some();
-        if has_identity || (variables.lacks_password() && !has_password) {
-            variables = variables.without_login();
+        let all = self.typed().or(saved.clone());
+        if is_login_harmful(&shell, &all) {
+            shell = shell.without_login();
         }
-        // The daemon's flags are saved too, in its unit.
-        let is_daemon = self.purpose == Purpose::Daemon;
-        let is_typed = !is_daemon && self.flags.names_cluster();
-        let saved = if is_daemon { own } else { saved };
-        // TLS files would switch an endpoint without a scheme to TLS.
-        let endpoints = saved.endpoints();
-        let is_secure = |url: &String| url.starts_with("https://") || url.starts_with("unixs:");
-        let is_plain = !is_typed
-            && !endpoints.is_empty()
-            && endpoints != variables.endpoints()
-            && !endpoints.iter().any(is_secure);
-        if is_plain || saved.etcdctl.cacert.is_some() || saved.etcdctl.cert.is_some() {
-            variables = variables.without_tls();
-        }
-        variables
+        let is_tls_harmful = if self.purpose == Purpose::Daemon {
+            // The daemon's flags are saved too, in its unit.
+            has_tls_files(&all) || is_plain(&all, &shell)
+        } else {
+            has_tls_files(saved) || (is_plain(saved, &shell) && !self.flags.names_cluster())
+        };
+        if is_tls_harmful { shell.without_tls() } else { shell }
     }
 
     fn backup_settings(&self) -> ConnectionFlags {
@@ -203,6 +199,23 @@ impl Sources {
         };
         flags.names_cluster().then_some((origin, flags))
     }
+}
+
+/// The shell's user would replace the certificate's identity, or lack a password that nobody is there to type.
+fn is_login_harmful(shell: &ConnectionFlags, own: &ConnectionFlags) -> bool {
+    let has_identity = own.etcdctl.cert.is_some() && own.user_name().is_none();
+    has_identity || (shell.lacks_password() && !own.has_password())
+}
+
+fn has_tls_files(flags: &ConnectionFlags) -> bool {
+    flags.etcdctl.cacert.is_some() || flags.etcdctl.cert.is_some()
+}
+
+/// Whether `saved` has its own endpoints without TLS. The shell's TLS files would switch one without a scheme to TLS.
+fn is_plain(saved: &ConnectionFlags, shell: &ConnectionFlags) -> bool {
+    let endpoints = saved.endpoints();
+    let is_secure = |url: &String| url.starts_with("https://") || url.starts_with("unixs:");
+    !endpoints.is_empty() && endpoints != shell.endpoints() && !endpoints.iter().any(is_secure)
 }
 
 /// The name and the value of the variable that sets one of etcdctl's flags, unless it is unset or empty.
