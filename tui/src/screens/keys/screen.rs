@@ -329,7 +329,7 @@ impl Screen for Keys {
         }
         let entries = match reply {
             Ok(Reply::Folder(entries)) => Ok(entries.clone()),
-            Ok(_) => return self.space.stop_when_due(world.now),
+            Ok(_) => return Request::forget(self.space.stop_when_due(world)),
             Err(error) => Err(error.clone()),
         };
         if self.fill_gap(query_id, entries, world) {
@@ -340,7 +340,7 @@ impl Screen for Keys {
     }
 
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
-        self.space.stop_when_due(world.now)
+        Request::forget(self.space.stop_when_due(world))
     }
 
     fn on_snapshot_in_front(&mut self, world: &mut World) -> Vec<Request> {
@@ -359,17 +359,21 @@ impl Screen for Keys {
     }
 
     fn go_back(&mut self) -> bool {
-        match self.is_in_space {
-            true => self.space.go_back() || std::mem::take(&mut self.is_in_space),
-            false => self.stop_search() || self.end_search(),
+        if !self.is_in_space {
+            return self.stop_search() || self.end_search();
         }
+        if self.space.scan.is_some() {
+            self.abandoned.extend(self.space.stop());
+            return true;
+        }
+        self.space.go_back() || std::mem::take(&mut self.is_in_space)
     }
 
     fn leave(&mut self) -> Vec<Request> {
         self.stop_search();
         self.abandon_reads();
         self.abandoned.extend(self.preview.clear());
-        Request::forget(self.abandoned.drain(..)).into_iter().chain(self.space.stop()).collect()
+        Request::forget(self.abandoned.drain(..).chain(self.space.stop()))
     }
 
     fn search(&mut self, text: &str, world: &mut World) -> Vec<Request> {

@@ -43,8 +43,6 @@ pub struct Space {
     watching: Option<(u64, Timestamp)>,
     /// For how long writes were counted, once that has ended.
     pub(super) counted_for: Option<Duration>,
-    /// Queries to cancel at the next opportunity.
-    to_cancel: Vec<u64>,
 }
 
 /// A running scan. `done` and `total` count keys on a live cluster, and bytes in a file.
@@ -106,17 +104,13 @@ impl Space {
         Vec::new()
     }
 
-    /// Cancels the scan, or else closes the innermost page. Returns `false` if there is neither.
+    /// Closes the innermost page. Returns `false` if there is none.
     pub fn go_back(&mut self) -> bool {
-        if self.scan.is_some() {
-            self.abandon();
-            return true;
-        }
         self.pages.pop().map(|(_, list)| self.list = list).is_some()
     }
 
     fn measure(&mut self, prefix: Vec<u8>, world: &mut World) -> Vec<Request> {
-        let mut requests = self.stop();
+        let mut requests = Request::forget(self.stop());
         let (query_id, scan) = world.read(self.origin, Query::Usage { prefix: prefix.clone() });
         *self = Self { scan: Some(Scan { query_id, done: 0, total: 0 }), ..Self::new(self.origin) };
         requests.push(scan);
@@ -128,16 +122,10 @@ impl Space {
         requests
     }
 
-    /// Queues the scan and the watch for cancellation.
-    fn abandon(&mut self) {
-        self.to_cancel.extend(self.scan.take().map(|scan| scan.query_id));
-        self.to_cancel.extend(self.watching.take().map(|(query_id, _)| query_id));
-    }
-
-    /// Cancels the running queries.
-    pub fn stop(&mut self) -> Vec<Request> {
-        self.abandon();
-        Request::forget(self.to_cancel.drain(..))
+    /// Gives up the scan and the watch, and returns the queries to cancel.
+    pub fn stop(&mut self) -> Vec<u64> {
+        let scan = self.scan.take().map(|scan| scan.query_id);
+        scan.into_iter().chain(self.watching.take().map(|(query_id, _)| query_id)).collect()
     }
 
     pub fn on_reply(&mut self, query_id: u64, reply: &Response) {
@@ -166,16 +154,12 @@ impl Space {
         }
     }
 
-    /// Stops counting writes once the time is up, and cancels abandoned queries.
-    pub fn stop_when_due(&mut self, now: Timestamp) -> Vec<Request> {
-        if let Some((query_id, since)) = self.watching
-            && now.duration_since(since).unsigned_abs() >= WATCH_SPAN
-        {
-            self.counted_for = Some(now.duration_since(since).unsigned_abs());
-            self.watching = None;
-            self.to_cancel.push(query_id);
-        }
-        Request::forget(self.to_cancel.drain(..))
+    /// Stops counting writes once the time is up, and returns the query to cancel.
+    pub fn stop_when_due(&mut self, world: &World) -> Option<u64> {
+        let (query_id, since) =
+            self.watching.take_if(|(_, since)| world.age(Some(*since)) >= WATCH_SPAN)?;
+        self.counted_for = Some(world.age(Some(since)));
+        Some(query_id)
     }
 
     /// The innermost open page.
