@@ -8,8 +8,6 @@ use quorate_cluster::plan::Progress;
 use quorate_observe::{ClusterSnapshot, samples};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use ratatui::buffer::Buffer;
-use ratatui::layout::Rect;
 use testbed::thorough;
 
 use quorate_tui::app::{App, Effect, Location, Message, Mode, Settings, World, update};
@@ -18,6 +16,7 @@ use quorate_tui::query::{Change, Reply, WatchUpdate};
 use quorate_tui::screens;
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 
+use super::golden_file::draw_alone;
 use super::session::Session;
 
 fn app_of(cluster: ClusterSnapshot) -> App {
@@ -57,8 +56,7 @@ fn press(app: &mut App, code: KeyCode) -> Vec<Effect> {
 
 fn draw(app: &App) -> String {
     let (width, height) = app.world.size;
-    let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
-    screens::draw(app, &mut buffer);
+    let buffer = draw_alone(width, height, |buffer| screens::draw(app, buffer));
     buffer.content().iter().map(|cell| cell.symbol()).collect()
 }
 

@@ -36,12 +36,10 @@ fn every_cluster_size() {
         ("seven", healthy_with(7)),
         ("nine", healthy_with(9)),
     ];
+    let sizes = [(80, 24), (100, 30), (132, 40), (160, 45), (220, 60)];
     for (name, cluster) in clusters {
-        compare(
-            &format!("overview_{name}"),
-            &[(80, 24), (100, 30), (132, 40), (160, 45), (220, 60)],
-            |width, height| Session::of(cluster.clone(), width, height),
-        );
+        let open = |width, height| Session::of(cluster.clone(), width, height);
+        compare(&format!("overview_{name}"), &sizes, open);
     }
 }
 
@@ -62,10 +60,8 @@ fn a_survivor_shows_the_recovery_on_a_small_terminal() {
     for member in &mut cluster.members[..2] {
         member.state = MemberState::Lost { since: Duration::from_secs(60) };
     }
-    let text = Session::new(cluster, 80, 24).text();
-    for part in ["Check that the other hosts are on", "gone for good", "sudo quorate recover"] {
-        assert!(text.contains(part), "{part:?} is missing: {text}");
-    }
+    let session = Session::new(cluster, 80, 24).shows("Check that the other hosts are on");
+    session.shows("gone for good").shows("sudo quorate recover");
 }
 
 /// With any number of members, a large terminal shows all of them, and leaves no row empty.
@@ -128,8 +124,7 @@ fn panels_can_be_selected_and_exchanged_for_the_table() {
 
 #[test]
 fn an_unknown_quota_is_not_a_scale() {
-    let text = Session::of(samples::etcd_3_4(), 80, 24).press(":charts database\n").text();
-    assert!(text.contains("quota unknown"), "{text}");
+    Session::of(samples::etcd_3_4(), 80, 24).press(":charts database\n").shows("quota unknown");
 }
 
 #[test]
@@ -138,10 +133,7 @@ fn percentiles_name_their_true_window() {
     for (member, seconds) in cluster.members.iter_mut().zip([61, 61, 8]) {
         member.latency_window = Duration::from_secs(seconds);
     }
-    let text = Session::new(cluster, 160, 45).text();
-    for window in ["p99 over 1m", "p99 over 8s", "over 8s to 1m"] {
-        assert!(text.contains(window), "{window:?} is missing: {text}");
-    }
+    Session::new(cluster, 160, 45).shows("p99 over 1m").shows("p99 over 8s").shows("over 8s to 1m");
 }
 
 /// Each sample member serves 1,361.9 requests per second.

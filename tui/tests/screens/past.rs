@@ -126,7 +126,7 @@ fn file((width, height): (u16, u16)) -> Session {
     session.on_reply(Message::OpenFile("/backups/etcd.db".into()))
 }
 
-fn replying(mut session: Session, reply: PastReply, keys: &str) -> Session {
+pub fn replying(mut session: Session, reply: PastReply, keys: &str) -> Session {
     session.past_reply = Some(reply);
     session.press(keys)
 }
@@ -275,9 +275,8 @@ fn a_restore_has_the_usual_guards() {
         session.press(&format!(":write\n:restore-keys /app/ {flag}\n")).see_and_press("y")
     };
     assert!(!restores(foreign("")) && restores(foreign("--allow-other-cluster")));
-    let full =
-        Session::new(samples::nospace(), 80, 24).press(OPEN).press(":write\n:restore-keys /app/\n");
-    assert!(full.text().contains("BLOCKED: alarm NOSPACE"), "{}", full.text());
+    let full = Session::new(samples::nospace(), 80, 24).press(OPEN);
+    full.press(":write\n:restore-keys /app/\n").shows("BLOCKED: alarm NOSPACE");
 }
 
 #[test]
@@ -329,11 +328,8 @@ fn neither_the_past_nor_a_file_can_be_changed() {
         ":login a",
     ];
     for line in lines {
-        let session = file((80, 24)).press(line).press("\n");
-        assert!(
-            session.app.overlays.is_empty() && session.text().contains("read-only file"),
-            "{line}"
-        );
+        let session = file((80, 24)).press(line).press("\n").shows("read-only file");
+        assert!(session.app.overlays.is_empty(), "{line}");
     }
     for line in &lines[1..5] {
         let session = Session::healthy().press(OPEN).press(":write\n").press(line).press("\n");

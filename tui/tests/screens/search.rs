@@ -40,13 +40,11 @@ fn esc_stops_a_search_and_then_returns_to_the_tree() {
         .press("4j\n/slow\n")
         .shows("4 found so far, 50% searched")
         .lacks("events/");
-    let cancel = session.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Ask { query_id, question: Query::Search { .. }, .. } => {
-            Some(Effect::Forget(*query_id))
-        }
+    let search = session.effects.iter().rev().find_map(|effect| match effect {
+        Effect::Ask { query_id, question: Query::Search { .. }, .. } => Some(*query_id),
         _ => None,
     });
-    let cancel = cancel.unwrap();
+    let cancel = Effect::Forget(search.unwrap());
     assert!(!session.effects.contains(&cancel));
     let session = session.press("\x1b").shows("stopped at 50%").shows("default/kubernetes");
     assert!(session.effects.contains(&cancel));

@@ -9,6 +9,7 @@ use quorate_tui::past::{
     Activity, Impact, KeySample, KeySelection, NOTHING_WRITTEN, PastQuery, PastReply, Restore,
 };
 
+use super::past::replying;
 use super::session::Session;
 
 fn after(keys: &str) -> Session {
@@ -16,11 +17,7 @@ fn after(keys: &str) -> Session {
 }
 
 pub fn scenes(width: u16, height: u16) -> Vec<(&'static str, Session)> {
-    let replying = |reply, keys: &str| {
-        let mut session = Session::of(samples::healthy(), width, height);
-        session.past_reply = reply;
-        session.press(keys)
-    };
+    let live = || Session::of(samples::healthy(), width, height);
     let writes = [(Action::Delete, "/app/users/ana"), (Action::Create, "/app/people/ana")];
     let impact = Impact {
         n_writes: 2,
@@ -32,9 +29,9 @@ pub fn scenes(width: u16, height: u16) -> Vec<(&'static str, Session)> {
     let exporting = Activity::counting("exporting", Unit::Keys, 12_000, 30_000);
     let rename = ":write\n:rename /app/users/ /app/people/ --prefix\n";
     vec![
-        ("menu_of_marked_keys", replying(None, ":write\n:keys /registry/\n  a")),
-        ("exporting", replying(Some(PastReply::Busy(exporting)), ":keys /registry/\ne")),
-        ("rename", replying(Some(PastReply::Planned(impact.into())), rename)),
+        ("menu_of_marked_keys", live().press(":write\n:keys /registry/\n  a")),
+        ("exporting", replying(live(), PastReply::Busy(exporting), ":keys /registry/\ne")),
+        ("rename", replying(live(), PastReply::Planned(impact.into()), rename)),
     ]
 }
 
@@ -53,10 +50,8 @@ fn e_exports_the_marked_rows_or_the_selected_one() {
 #[test]
 fn a_change_that_wrote_nothing_offers_no_undo() {
     let stopped = |reason: &str| {
-        let mut session = after(":write\n");
-        let impact = Impact { n_writes: 1, ..Impact::default() };
-        session.past_reply = Some(PastReply::Planned(impact.into()));
-        let session = session.press(":copy /a /b\n").see_and_press("y");
+        let planned = PastReply::Planned(Impact { n_writes: 1, ..Impact::default() }.into());
+        let session = replying(after(":write\n"), planned, ":copy /a /b\n").see_and_press("y");
         session.act(&[Progress::Stopped { step: 0, reason: reason.into() }])
     };
     stopped("stopped with 1 key to go").shows("not every key was written a undo this change");

@@ -6,20 +6,15 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, prefix_end};
 use testbed::programs;
 
-use crate::scene::{Scene, one_member};
+use crate::scene::{Scene, one_member, put};
 use crate::servers;
 
 /// Stores 24 MB of values, then lists them repeatedly, with a few writes in between.
 async fn list_repeatedly(endpoints: Vec<String>, stored: std::sync::mpsc::SyncSender<()>) {
     let config = Config { request_timeout: None, ..Config::new(endpoints) };
-    let kv = Client::connect(config).await.expect("an endpoint").kv();
-    let put = |key: String, bytes| pb::PutRequest {
-        key: key.into(),
-        value: vec![b'v'; bytes].into(),
-        ..Default::default()
-    };
+    let client = Client::connect(config).await.expect("an endpoint");
     for n in 0..24 {
-        kv.put(put(format!("/big/{n}"), 1_000_000)).await.expect("a put");
+        put(&client, format!("/big/{n}"), vec![b'v'; 1_000_000]).await;
     }
     stored.send(()).expect("the test waits");
     let all = pb::RangeRequest {
@@ -27,7 +22,8 @@ async fn list_repeatedly(endpoints: Vec<String>, stored: std::sync::mpsc::SyncSe
         range_end: prefix_end(b"/big/"),
         ..Default::default()
     };
-    while kv.range(all.clone()).await.is_ok() && kv.put(put("/hot/1".into(), 10)).await.is_ok() {
+    while client.kv().range(all.clone()).await.is_ok() {
+        put(&client, "/hot/1", vec![b'v'; 10]).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
