@@ -216,6 +216,16 @@ fn paused_watch_counts_more_changes_than_it_keeps() {
     assert!(draw(&app).contains("2,001 while paused"));
 }
 
+#[test]
+fn escape_cancels_a_scan_at_once() {
+    let mut app = on_screen(samples::healthy(), 4);
+    press(&mut app, KeyCode::Tab);
+    let Effect::Ask { query_id, .. } = press(&mut app, KeyCode::Enter)[0] else {
+        panic!("no scan")
+    };
+    assert!(press(&mut app, KeyCode::Esc).contains(&Effect::Forget(query_id)));
+}
+
 /// The interval keys step through the intervals and stop at both ends.
 #[test]
 fn interval_steps() {
