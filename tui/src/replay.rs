@@ -71,11 +71,9 @@ impl Player {
                 }
                 Played::Operation(act) => world.timeline.record_action(&act),
                 Played::Note { at, name, note } if name == NOTE => {
-                    let (Some(question), reply) = (note.get("question"), note.get("reply")) else {
-                        continue;
-                    };
-                    let reply = reply.and_then(|reply| serde_json::from_value(reply.clone()).ok());
-                    if let Some(reply) = reply {
+                    if let Some(question) = note.get("question")
+                        && let Ok(reply) = serde_json::from_value(note["reply"].clone())
+                    {
                         replies.entry(question.to_string()).or_default().push((at, reply));
                     }
                 }

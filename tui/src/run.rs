@@ -223,12 +223,10 @@ impl<'a> EffectRunner<'a> {
 
     /// Returns the error that stopped the recording, only once.
     fn take_recording_error(&mut self) -> Option<String> {
-        let write_error = self
-            .auditor
-            .collector()
-            .recorder()
-            .write_error()
-            .filter(|_| !self.is_recording_error_shown)?;
+        if self.is_recording_error_shown {
+            return None;
+        }
+        let write_error = self.auditor.collector().recorder().write_error()?;
         self.is_recording_error_shown = true;
         Some(format!("recording stopped: {write_error}"))
     }

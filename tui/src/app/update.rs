@@ -84,7 +84,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             }
             vec![Request::Press(Action::Refresh)]
         }
-        Message::OpenFile(path) => ProgressDialog::open_file(path, &mut app.world),
+        Message::OpenFile(path) => ProgressDialog::open_file(path, None, &mut app.world),
         Message::Edited(Ok(draft)) => draft.plan_put(&mut app.world),
         Message::Edited(Err(reason)) => vec![Request::ShowMessage(reason)],
     };

@@ -47,7 +47,7 @@ pub(super) fn open(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
             Some(_) if arguments.has_other_than(&[flag]) => {
                 return Err(format!("{flag} cannot be combined with other arguments"));
             }
-            Some(path) => return Ok(ProgressDialog::open_file(file(path), world)),
+            Some(path) => return Ok(ProgressDialog::open_file(file(path), None, world)),
             None => {}
         }
     }

@@ -58,7 +58,7 @@ pub(super) fn import(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Req
     let mut restore = vec!["restore-keys --all-keys".to_owned()];
     restore.extend(arguments.has("--overwrite").then(|| "--overwrite".to_owned()));
     restore.extend(arguments.value("--leases").map(|how| format!("--leases {}", quoted(how))));
-    Ok(ProgressDialog::open_file_and_run(path, restore.join(" "), world))
+    Ok(ProgressDialog::open_file(path, Some(restore.join(" ")), world))
 }
 
 pub(super) fn delete_marked(

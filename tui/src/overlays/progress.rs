@@ -44,13 +44,10 @@ impl ProgressDialog {
         Self::start(format!("Open {name}"), query, None, world)
     }
 
-    pub fn open_file(path: PathBuf, world: &mut World) -> Vec<Request> {
-        Self::open(&printable_path(&path), PastQuery::OpenFile(path), world)
-    }
-
-    pub fn open_file_and_run(path: PathBuf, command: String, world: &mut World) -> Vec<Request> {
+    /// `then` is the command to run once the file is open.
+    pub fn open_file(path: PathBuf, then: Option<String>, world: &mut World) -> Vec<Request> {
         let title = format!("Open {}", printable_path(&path));
-        Self::start(title, PastQuery::OpenFile(path), Some(command), world)
+        Self::start(title, PastQuery::OpenFile(path), then, world)
     }
 
     pub fn export(export: Export, world: &mut World) -> Vec<Request> {

@@ -3,9 +3,7 @@
 use super::screen::Keys;
 use crate::app::{Mode, Screen, World};
 use crate::commands::{quoted_key, restore_entries};
-use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
-use crate::past::KeySelection;
 use crate::style::printable;
 
 fn export_entry() -> MenuEntry {
@@ -24,19 +22,6 @@ fn reading_entries(key: &[u8], is_prefix: bool) -> [MenuEntry; 2] {
 }
 
 impl Keys {
-    /// The marked rows, or else everything under the screen's prefix, whether it is loaded or not.
-    pub(super) fn marked_or_all(&self, world: &World) -> Result<KeySelection, String> {
-        if self.list.has_marks() {
-            return self.chosen_keys(world);
-        }
-        if self.search.is_some() {
-            let [one, all] =
-                [Action::Mark, Action::MarkAll].map(|action| world.keymap.label(action));
-            return Err(format!("mark the matches to export first, with {one} or {all}"));
-        }
-        Ok(KeySelection::prefix(self.root.prefix.clone()))
-    }
-
     pub(super) fn live_menu(&self, world: &World) -> Menu {
         let change = |text: &str, asks, line: &str| {
             MenuEntry::new(text, asks, line).unless_writes_fail(world)

@@ -429,8 +429,17 @@ impl Screen for Keys {
         ))
     }
 
+    /// The marked rows, or else everything under the screen's prefix, whether it is loaded or not.
     fn exported_keys(&self, world: &World) -> Result<KeySelection, String> {
-        self.marked_or_all(world)
+        if self.list.has_marks() {
+            return self.chosen_keys(world);
+        }
+        if self.search.is_some() {
+            let [one, all] =
+                [Action::Mark, Action::MarkAll].map(|action| world.keymap.label(action));
+            return Err(format!("mark the matches to export first, with {one} or {all}"));
+        }
+        Ok(KeySelection::prefix(self.root.prefix.clone()))
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
