@@ -17,7 +17,7 @@ pub fn print_completion(shell: Shell, ui: &Ui) {
 }
 
 pub fn write_files(dir: &Path) -> Result<()> {
-    write(dir).map_err(|error| Error::new(1, format!("cannot write to {}: {error}", dir.display())))
+    write(dir).map_err(|error| Error::failed(format!("cannot write to {}: {error}", dir.display())))
 }
 
 fn write(dir: &Path) -> io::Result<()> {

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 
 use clap::Command;
-use quorate_advice::QUORATE;
+use quorate_advice::{Flag, QUORATE};
 use quorate_context::{Error, Result};
 
 use crate::tree::{DASHBOARD, Family};
@@ -67,7 +67,7 @@ impl Line {
 }
 
 fn is_check(words: &[OsString]) -> bool {
-    words.iter().any(|word| word == "--check")
+    words.iter().any(|word| *word == *Flag::Check.to_string())
 }
 
 fn is_flag(word: &OsStr) -> bool {

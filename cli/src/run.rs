@@ -45,8 +45,7 @@ fn execute(tree: clap::Command, line: &Line, context: &mut Context) -> Result<Ex
     {
         return Ok(code);
     }
-    let command = parse(tree, line, context)?;
-    match command {
+    match parse(tree, line, context)? {
         Command::Dashboard(flags) => {
             return quorate_tui::launch(*flags, context, agent::StoreReader::for_cluster);
         }
@@ -87,7 +86,9 @@ fn parse(tree: clap::Command, line: &Line, context: &mut Context) -> Result<Comm
         }
     };
     let command = Command::from_arg_matches(&matches).map_err(|error| context.ui.usage(&error))?;
-    if let Some((_, given)) = matches.subcommand().filter(|_| line.family != Family::Offline) {
+    if line.family != Family::Offline
+        && let Some((_, given)) = matches.subcommand()
+    {
         let flags = ConnectionFlags::from_arg_matches(given).map_err(|it| context.ui.usage(&it))?;
         let code = if line.family == Family::Ctl { quorate_ctl::BAD_ARGS } else { USAGE_ERROR };
         context.connection =

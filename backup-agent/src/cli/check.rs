@@ -15,6 +15,7 @@ use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::StoreList;
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Output, Ui};
+use quorate_input::environment;
 use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
@@ -178,8 +179,7 @@ fn failed(error: &BackupError) -> Checked {
 
 /// The cluster that the agent beside this process backs up, as in the chart's backup pod.
 fn local_agents_cluster() -> Option<String> {
-    let file =
-        std::fs::read(quorate_input::environment::var_os("QUORATE_BACKUP_STATUS_FILE")?).ok()?;
+    let file = std::fs::read(environment::var_os(Flag::StatusFile.variable())?).ok()?;
     let timeline = serde_json::from_slice::<StatusSummary>(&file).ok()?.timeline?;
     agent_json::cluster_of(&timeline).map(|id| id.to_string())
 }

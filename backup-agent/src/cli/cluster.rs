@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::{Client, Config, Credentials};
-use quorate_context::connection::{Connection, ConnectionError, Intent, Origin};
+use quorate_context::connection::{Chosen, Connection, ConnectionError, Intent, Origin};
 
 use super::service;
 use crate::daemon::MembersFile;
@@ -27,21 +27,27 @@ pub async fn connect_following(
 pub async fn config(connection: &Connection, members: Option<MembersFile>) -> Result<Config> {
     let is_first = connection.chosen().is_none();
     let chosen = connection.choose(Intent::Use).await.map_err(convert)?;
-    if is_first && chosen.origin == Origin::EtcdctlVariables {
-        tracing::info!("using {}", chosen.describe());
-    }
-    for note in chosen.target.notes.iter().filter(|_| is_first) {
-        if chosen.target.is_doubtful {
-            tracing::warn!("{note}");
-        } else {
-            tracing::info!("{note}");
-        }
+    if is_first {
+        log_choice(chosen);
     }
     let config = chosen.config().map_err(convert)?;
     Ok(match members {
         Some(members) => Box::pin(members.extend(config)).await,
         None => config,
     })
+}
+
+fn log_choice(chosen: &Chosen) {
+    if chosen.origin == Origin::EtcdctlVariables {
+        tracing::info!("using {}", chosen.describe());
+    }
+    for note in &chosen.target.notes {
+        if chosen.target.is_doubtful {
+            tracing::warn!("{note}");
+        } else {
+            tracing::info!("{note}");
+        }
+    }
 }
 
 /// Where an agent with this spool directory remembers the members. `None` if no endpoints are set.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use quorate_advice::{Place, Scratch};
+use quorate_backup::error::BackupError;
 use quorate_backup::restore::tether::{self, Tethered};
 use quorate_backup::store::DETAILS;
 use quorate_context::{Context, Error, Output, Result, Ui};
@@ -20,7 +21,6 @@ use super::keys::{
     DiffCommand, ExportCommand, GetCommand, HistoryCommand, KeysCommand, RestoreKeysCommand,
 };
 use super::list::ListCommand;
-use super::logs;
 use super::pin::{PinCommand, UnpinCommand};
 use super::plugin::{InSession, PluginCommand};
 use super::pod::PodCommand;
@@ -31,6 +31,7 @@ use super::run::RunCommand;
 use super::setup::{SetupCommand, prepare_service};
 use super::status::StatusCommand;
 use super::verify::VerifyCommand;
+use super::{logs, print};
 
 #[derive(Args, Debug)]
 pub(super) struct GlobalFlags {
@@ -224,17 +225,18 @@ impl Command {
 
 impl BackupCommand {
     async fn run(self, context: &Context) -> Result<()> {
+        let as_json = |error: &BackupError| print::failure_as_json(context, error);
         match self {
             Self::Setup(command) => Box::pin(command.run(context)).await?,
             Self::Now(command) => command.run(context).await?,
-            Self::List(command) => command.run(context).await?,
+            Self::List(command) => Box::pin(command.run(context)).await.inspect_err(as_json)?,
             Self::Status(command) => Box::pin(command.run(context)).await?,
-            Self::Check(command) => command.run(context).await?,
-            Self::Verify(command) => command.run(context).await?,
-            Self::Fetch(command) => command.run(context).await?,
+            Self::Check(command) => Box::pin(command.run(context)).await?,
+            Self::Verify(command) => Box::pin(command.run(context)).await?,
+            Self::Fetch(command) => Box::pin(command.run(context)).await.inspect_err(as_json)?,
             Self::Copy(command) => command.run(context).await?,
             Self::Import(command) => command.run(context).await?,
-            Self::Pin(command) => command.run(context).await?,
+            Self::Pin(command) => Box::pin(command.run(context)).await?,
             Self::Unpin(command) => command.run(context).await?,
             Self::Prune(command) => command.run(context).await?,
             Self::Run(command) => Box::pin(command.run(context)).await?,

@@ -45,12 +45,7 @@ struct FetchedFiles<'a> {
 }
 
 impl FetchCommand {
-    pub async fn run(self, context: &Context) -> Result<()> {
-        let result = Box::pin(self.fetch(context)).await;
-        result.inspect_err(|error| print::failure_as_json(context, error))
-    }
-
-    async fn fetch(mut self, context: &Context) -> Result<()> {
+    pub async fn run(mut self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();
         let place = &context.place;

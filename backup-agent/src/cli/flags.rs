@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use quorate_advice::Flag;
+use quorate_advice::{Flag, HEARTBEAT_URL_VARIABLE};
 use quorate_backup::backup::{BackupOptions, ReadBack};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::{Keys, Recipient};
@@ -83,16 +83,14 @@ impl StoreFlags {
 
     /// The stores' URLs without their options.
     pub fn describe(&self) -> String {
-        let specs = self.store.iter().flat_map(|list| &list.0);
-        specs.map(|spec| spec.location.to_string()).collect::<Vec<_>>().join(", ")
+        specs(&self.store).map(|spec| spec.location.to_string()).collect::<Vec<_>>().join(", ")
     }
 
     /// The files with keys and certificates that the flags name.
     pub fn files(&self) -> Vec<PathBuf> {
         let common = self.s3.options();
-        let specs = self.store.iter().flat_map(|list| &list.0);
         let mut files = Vec::from_iter(self.s3.identity_file.clone());
-        for options in specs.filter_map(|spec| spec.s3_options(&common).ok()) {
+        for options in specs(&self.store).filter_map(|spec| spec.s3_options(&common).ok()) {
             files.extend(options.ca_file);
             files.extend(options.key_files.into_iter().flat_map(<[PathBuf; 2]>::from));
         }
@@ -102,7 +100,7 @@ impl StoreFlags {
     /// The name and the options of each bucket, from the flags alone.
     pub fn buckets(&self) -> Result<Vec<(String, S3Options)>> {
         let mut buckets = Vec::new();
-        for spec in self.store.iter().flat_map(|list| &list.0) {
+        for spec in specs(&self.store) {
             if let StoreLocation::S3 { bucket, .. } = &spec.location {
                 buckets.push((bucket.clone(), spec.s3_options(&self.s3.options())?));
             }
@@ -129,12 +127,10 @@ impl OptionalStoreFlags {
     pub fn set(&mut self, urls: &str) -> Result<()> {
         self.store = vec![urls.parse()?];
         let saved = SavedAccess::read();
-        let mut options =
-            self.buckets().filter_map(|spec| spec.s3_options(&self.s3.options()).ok());
-        let is_elsewhere = options.any(|options| saved.forbids(&options));
-        drop(options);
-        if is_elsewhere {
-            (self.s3.s3_access_key_id_file, self.s3.s3_secret_access_key_file) = (None, None);
+        let common = self.s3.options();
+        if self.buckets().flat_map(|spec| spec.s3_options(&common)).any(|it| saved.forbids(&it)) {
+            self.s3.s3_access_key_id_file = None;
+            self.s3.s3_secret_access_key_file = None;
         }
         Ok(())
     }
@@ -158,8 +154,7 @@ impl OptionalStoreFlags {
 
     /// The stores that are buckets.
     pub fn buckets(&self) -> impl Iterator<Item = &StoreSpec> {
-        let specs = self.store.iter().flat_map(|list| &list.0);
-        specs.filter(|spec| matches!(spec.location, StoreLocation::S3 { .. }))
+        specs(&self.store).filter(|spec| matches!(spec.location, StoreLocation::S3 { .. }))
     }
 
     /// The options of a bucket whose URL has none.
@@ -192,7 +187,7 @@ impl OptionalStoreFlags {
     /// The flags that make another agent write to the same stores in the same way, except for the keys.
     pub fn shared_settings(&self) -> Vec<(Flag, String)> {
         let s3 = &self.s3;
-        let urls = self.store.iter().flat_map(|list| &list.0).map(StoreSpec::url);
+        let urls = specs(&self.store).map(StoreSpec::url);
         let recipients = Keys::new(s3.encrypt_to.clone(), None).map(|keys| keys.recipients());
         let settings = [
             (Flag::Store, Some(Vec::from_iter(urls).join(","))),
@@ -219,6 +214,10 @@ impl OptionalStoreFlags {
             store => Ok(Some(self.s3.open(store).await?)),
         }
     }
+}
+
+fn specs(lists: &[StoreList]) -> impl Iterator<Item = &StoreSpec> {
+    lists.iter().flat_map(|list| &list.0)
 }
 
 fn unless_default<T: ValueEnum + Default + PartialEq>(value: &T) -> Option<String> {
@@ -326,8 +325,7 @@ impl S3Flags {
     }
 
     async fn open(&self, lists: &[StoreList]) -> Result<Arc<dyn SnapshotStore>> {
-        let mut specs = lists.iter().flat_map(|list| &list.0);
-        let has_bucket = specs.any(|spec| matches!(spec.location, StoreLocation::S3 { .. }));
+        let has_bucket = specs(lists).any(|spec| matches!(spec.location, StoreLocation::S3 { .. }));
         let saved = if has_bucket { SavedAccess::read() } else { SavedAccess::default() };
         self.open_with(lists, &self.options(), &saved).await
     }
@@ -339,7 +337,7 @@ impl S3Flags {
         saved: &SavedAccess,
     ) -> Result<Arc<dyn SnapshotStore>> {
         let (mut replicas, mut named) = (Vec::new(), Vec::new());
-        for spec in lists.iter().flat_map(|list| &list.0) {
+        for spec in specs(lists) {
             let mut options = spec.s3_options(common)?;
             if let StoreLocation::S3 { bucket, .. } = &spec.location {
                 let aws = options.aws_settings().await;
@@ -425,7 +423,7 @@ pub struct BackupFlags {
 impl BackupFlags {
     /// The URL to call after each successful backup, so that a monitor can alert when the calls stop.
     pub fn heartbeat(&self) -> Result<Option<Webhook>> {
-        let variable = environment::var("QUORATE_BACKUP_HEARTBEAT_URL");
+        let variable = environment::var(HEARTBEAT_URL_VARIABLE);
         let url = match (&self.heartbeat_url_file, variable.filter(|url| !url.trim().is_empty())) {
             (Some(path), _) => Some(first_line(path)?),
             (None, Some(url)) => Some(url),

@@ -45,11 +45,6 @@ pub struct ListCommand {
 
 impl ListCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let result = Box::pin(self.list(context)).await;
-        result.inspect_err(|error| print::failure_as_json(context, error))
-    }
-
-    async fn list(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         let place = &context.place;
         let store = self.store.open().await?;

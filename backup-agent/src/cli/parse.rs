@@ -96,7 +96,7 @@ pub(super) fn lacks_store(error: &clap::Error) -> bool {
         return false;
     };
     error.kind() == ErrorKind::MissingRequiredArgument
-        && flags.iter().any(|flag| flag.starts_with("--store "))
+        && flags.iter().any(|flag| flag.starts_with(&format!("{} ", Flag::Store)))
 }
 
 /// The exit code does not tell this error from other invalid settings, so JSON output names it.

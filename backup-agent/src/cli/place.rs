@@ -42,14 +42,13 @@ pub fn flags_to_repeat(
         name,
         value,
     });
-    let cluster = connection.to_repeat().into_iter().map(|(name, value, is_saved)| GivenFlag {
-        is_supplied: is_inherited(name) || is_saved,
-        name: name.to_owned(),
-        value,
-    });
+    let mut cluster = connection.to_repeat();
+    for flag in &mut cluster {
+        flag.is_supplied |= is_inherited(&flag.name);
+    }
     Flags {
         store: store.collect(),
-        cluster: cluster.collect(),
+        cluster,
         account: if is_service || is_run_by_sudo() { Account::Root } else { Account::Operator },
         scratch,
     }

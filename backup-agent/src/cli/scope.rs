@@ -36,7 +36,7 @@ impl NamedCluster {
         if live.iter().all(|timeline| is_imported(timeline)) {
             return None;
         }
-        let named = connection.named().await?;
+        let named = Box::pin(connection.named()).await?;
         let has_its_address = |timeline: &str| {
             let mut members = catalogue.newest_of(timeline).into_iter().flat_map(|it| &it.members);
             members.any(|member| named.is_at(&member.client_urls))

@@ -317,7 +317,7 @@ fn read_known_settings(path: &Path, command: &Command) -> Result<Vec<FileEntry>>
         return Err(BackupError::configuration(
             format!("{path}: \"{unknown}\" is not a known setting{meant}"),
             Hint::default()
-                .code(Call::new(["backup", "run", "--print-config"]))
+                .code(Call::new(["backup", "run"]).with(Flag::PrintConfig))
                 .then(" lists all settings."),
         ));
     }

@@ -18,7 +18,7 @@ pub fn block_on<T>(threads: Threads, work: impl Future<Output = T>) -> Result<T>
     };
     let runtime = builder.enable_all().build();
     let runtime =
-        runtime.map_err(|error| Error::new(1, format!("cannot start threads: {error}")))?;
+        runtime.map_err(|error| Error::failed(format!("cannot start threads: {error}")))?;
     // Boxed: the state of the largest command would not fit the main thread's stack comfortably in debug builds.
     let outcome = runtime.block_on(Box::pin(work));
     // A blocking read from the terminal must not delay the exit.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_advice::GivenFlag;
 use quorate_cluster::connection::includes;
 use tokio::sync::OnceCell;
 
@@ -76,23 +77,24 @@ impl Connection {
         self.merge(self.service_in_use())
     }
 
-    /// What a printed command has to repeat to use the same cluster: each flag's name, its value, and whether a command on this
-    /// host gets it from the service. Files are left out, because the command names those.
-    pub fn to_repeat(&self) -> Vec<(&'static str, String, bool)> {
+    /// What a printed command has to repeat to use the same cluster. Files are left out, because the command names those.
+    pub fn to_repeat(&self) -> Vec<GivenFlag> {
+        let origin = self.sources.origin();
         let mut sources =
             Sources { backup_files: ConnectionFlags::default(), ..self.sources.clone() };
-        if self.sources.origin() != Origin::EtcdctlVariables {
+        if origin != Origin::EtcdctlVariables {
             sources.etcdctl_variables = ConnectionFlags::default();
         }
-        // A command that names its cluster may not get the service's settings.
-        let service = self.service_in_use().filter(|_| self.sources.origin() == Origin::Host);
+        let service = self.service_in_use();
         let saved = service.map(|service| service.flags.settings()).unwrap_or_default();
-        let settings = sources.merge(self.service_in_use()).settings().into_iter();
-        let with_source = |setting: (&'static str, String)| {
-            let is_saved = saved.contains(&setting);
-            (setting.0, setting.1, is_saved)
-        };
-        settings.map(with_source).collect()
+        let settings = sources.merge(service).settings().into_iter();
+        let given = settings.map(|setting| GivenFlag {
+            // A command that names its cluster may not get the service's settings.
+            is_supplied: origin == Origin::Host && saved.contains(&setting),
+            name: setting.0.to_owned(),
+            value: setting.1,
+        });
+        given.collect()
     }
 
     /// The cluster that the user has named, for a command that otherwise only reads a store.
@@ -120,7 +122,7 @@ impl Connection {
     }
 
     pub fn service_in_use(&self) -> Option<&Service> {
-        self.sources.service.as_ref().filter(|_| self.has_service_settings)
+        if self.has_service_settings { self.sources.service.as_ref() } else { None }
     }
 
     pub(super) fn merge(&self, service: Option<&Service>) -> ConnectionFlags {

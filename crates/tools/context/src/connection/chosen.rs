@@ -6,7 +6,7 @@ use quorate_cluster::connection::includes;
 use super::discovery::discover;
 use super::error::{ConnectionError, Result};
 use super::flags::{ConnectionFlags, DEFAULT_ENDPOINT};
-use super::identity::{are_different, cluster_id};
+use super::identity::{cluster_id, reaches};
 use super::sources::Origin;
 use super::target::{Intent, Target, client_urls};
 
@@ -54,9 +54,11 @@ impl Chosen {
         cluster_id(&self.lenient_config()).await
     }
 
+    /// Fails if both respond, and no endpoint of `other` belongs to this cluster.
     pub(super) async fn require_same_as(&self, other: &Self) -> Result<()> {
         if !self.is_at(&other.urls())
-            && are_different(&self.lenient_config(), &other.lenient_config()).await
+            && let Ok(id) = self.cluster_id().await
+            && reaches(&other.lenient_config(), id).await == Some(false)
         {
             return Err(ConnectionError::TwoClusters {
                 one: self.describe(),

@@ -14,7 +14,7 @@ pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 /// The heading of these flags in the help.
 pub const HEADING: &str = "Connection";
 
-const SECRETS: [&str; 2] = ["password", "auth_jwt_token"];
+const SECRETS: [&str; 2] = ["password", "auth-jwt-token"];
 
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConnectionFlags {
@@ -158,14 +158,9 @@ impl ConnectionFlags {
 
     /// The flags that a file may hold, and that `setup` saves.
     pub fn saved_names() -> Vec<String> {
-        let definition = Self::definition();
-        let is_saved = |arg: &&Arg| is_setting(arg) && !SECRETS.contains(&arg.get_id().as_str());
-        definition
-            .get_arguments()
-            .filter(is_saved)
-            .filter_map(Arg::get_long)
-            .map(str::to_owned)
-            .collect()
+        let mut names = Self::setting_names();
+        names.retain(|name| !SECRETS.contains(&name.as_str()));
+        names
     }
 
     /// Reads variables or a file. `value_of` takes a flag's name. An invalid value is left out.

@@ -29,12 +29,6 @@ pub(super) async fn reaches(config: &Config, id: u64) -> Option<bool> {
     verdict
 }
 
-/// Whether both respond, and no endpoint of `other` belongs to the cluster of `one`.
-pub(super) async fn are_different(one: &Config, other: &Config) -> bool {
-    let Ok(id) = cluster_id(one).await else { return false };
-    reaches(other, id).await == Some(false)
-}
-
 async fn ask(config: &Config, endpoint: &str) -> Result<u64, ClientError> {
     let config = Config {
         endpoints: vec![endpoint.to_owned()],

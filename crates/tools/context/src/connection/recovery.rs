@@ -1,12 +1,9 @@
 //! What a named cluster means to `recover` and `rejoin`, which always work on this host's member.
 
-use quorate_client::Config;
-
 use super::choice::Connection;
 use super::chosen::{at_default, resolve};
 use super::error::{ConnectionError, Result};
 use super::flags::ConnectionFlags;
-use super::identity::cluster_id;
 use super::sources::Origin;
 use super::target::{Target, members_urls};
 
@@ -26,13 +23,14 @@ impl Connection {
         if named.is_at(&members_urls().await.concat()) {
             return Ok(());
         }
-        let own = match Target::local().await {
-            Ok(target) => at_default(ConnectionFlags::default(), target).lenient_config(),
-            Err(_) => Config::new([""; 0]),
-        };
         // In an outage nothing responds, and a variable of the shell must not stand in the way.
-        let ids = tokio::try_join!(named.cluster_id(), cluster_id(&own));
-        let is_other = ids.map_or(origin.is_typed(), |(named, own)| named != own);
+        let mut is_other = origin.is_typed();
+        if let Ok(target) = Target::local().await {
+            let own = at_default(ConnectionFlags::default(), target);
+            if let Ok((named, own)) = tokio::try_join!(named.cluster_id(), own.cluster_id()) {
+                is_other = named != own;
+            }
+        }
         if is_other {
             Err(ConnectionError::NotThisHost { named: named.describe() })
         } else {

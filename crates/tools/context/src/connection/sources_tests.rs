@@ -1,5 +1,7 @@
 //! Which source wins, and which settings of the others stay.
 
+use quorate_advice::GivenFlag;
+
 use super::{Connection, ConnectionFlags, Origin, Profile, Purpose, Service, Sources};
 
 fn flags(settings: &str) -> ConnectionFlags {
@@ -7,7 +9,9 @@ fn flags(settings: &str) -> ConnectionFlags {
         let mut pairs = settings.split(' ').filter_map(|pair| pair.split_once('='));
         pairs.find(|(name, _)| *name == flag).map(|(_, value)| value.to_owned())
     };
-    ConnectionFlags::from_settings(value_of)
+    let flags = ConnectionFlags::from_settings(value_of);
+    assert_ne!(flags, ConnectionFlags::default());
+    flags
 }
 
 /// `layers` has the form `flags: a=1 b=2; etcdctl: c=3`.
@@ -125,7 +129,7 @@ fn only_the_shell_can_contradict_itself() {
 
 #[test]
 fn a_printed_command_repeats_a_cluster_that_was_named() {
-    for (named, is_saved) in [
+    for (named, is_supplied) in [
         ("", true),
         ("; flags: endpoints=a", false),
         ("; flags: endpoints=a; etcdctl: endpoints=b", false),
@@ -133,6 +137,39 @@ fn a_printed_command_repeats_a_cluster_that_was_named() {
         let layers = format!("service: endpoints=a{named}");
         let mut connection = Connection::new(sources(Purpose::Backups, &layers)).expect("valid");
         connection.use_service();
-        assert_eq!(connection.to_repeat(), [("endpoints", "a".to_owned(), is_saved)]);
+        let expected = GivenFlag { name: "endpoints".into(), value: "a".into(), is_supplied };
+        assert_eq!(connection.to_repeat(), [expected]);
     }
+}
+
+#[test]
+fn settings_that_belong_together_come_from_one_source() {
+    for (higher, lower, expected) in [
+        ("endpoints=a", "discovery-srv=b cacert=c", "endpoints=a cacert=c"),
+        ("local=true", "endpoints=b cacert=c user=u:p", "local=true user=u:p"),
+        ("cert=a", "key=k", "cert=a key=k"),
+        ("cert=a", "cert=b key=k", "cert=a"),
+        ("user=a", "password=p", "user=a password=p"),
+        ("user=a", "user=a:p", "user=a password=p"),
+        ("user=a", "user=b password=p", "user=a"),
+        ("user=a", "user=b:p auth-jwt-token=t", "user=a"),
+        ("user=a:p", "password-file=f", "user=a:p"),
+        ("password=p", "user=a password-file=f", "user=a password=p"),
+        (
+            "dial-timeout=2",
+            "dial-timeout=9s keepalive-time=1m",
+            "dial-timeout=2s keepalive-time=60",
+        ),
+    ] {
+        assert_eq!(flags(higher).or(flags(lower)), flags(expected), "{higher} over {lower}");
+    }
+}
+
+#[test]
+fn settings_can_be_repeated_without_their_secrets() {
+    let given = flags("endpoints=a,b user=root:hunter2 dial-timeout=1m30s insecure-transport=0");
+    let settings = given.settings().into_iter().map(|(name, value)| format!("{name}={value}"));
+    let settings = Vec::from_iter(settings).join(" ");
+    assert_eq!(settings, "endpoints=a,b user=root dial-timeout=1m30s insecure-transport=false");
+    assert!(!format!("{given:?}").contains("hunter2"));
 }
