@@ -15,7 +15,6 @@ use sha2::{Digest, Sha256};
 use unicode_width::UnicodeWidthStr;
 
 use super::picture;
-use super::session::Session;
 
 pub use quorate_tui::once::rows;
 
@@ -190,19 +189,19 @@ impl GoldenFile {
 }
 
 /// Compares one screen at these sizes with its golden file.
-pub fn compare(name: &str, sizes: &[(u16, u16)], open: impl Fn(u16, u16) -> Session) {
+pub fn compare(name: &str, sizes: &[(u16, u16)], open: impl Fn(u16, u16) -> App) {
     let mut golden = GoldenFile::default();
     for &(width, height) in sizes {
-        golden.add(&open(width, height).app);
+        golden.add(&open(width, height));
     }
     golden.compare(name);
 }
 
-/// Like [`check_other_appearances`]. The session keeps the last of them.
-pub fn faults_of(name: &str, session: &mut Session) -> Vec<String> {
+/// Like [`check_other_appearances`]. The app keeps the last of them.
+pub fn faults_of(name: &str, app: &mut App) -> Vec<String> {
     check_other_appearances(name, &mut |look| {
-        session.app.world.look = look.clone();
-        session.buffer()
+        app.world.look = look.clone();
+        draw(app, app.world.size.0, app.world.size.1)
     })
 }
 

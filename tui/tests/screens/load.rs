@@ -108,7 +108,7 @@ fn layouts() {
         for (width, height) in [(60, 14), (80, 24), (160, 45)] {
             let mut session = Session::of(cluster.clone(), width, height).press(keys);
             golden.add(&session.app);
-            assert_eq!(faults_of(name, &mut session), [""; 0]);
+            assert_eq!(faults_of(name, &mut session.app), [""; 0]);
         }
         golden.compare(name);
     }

@@ -64,7 +64,7 @@ fn every_screen() {
         let others = by_events(width, height).into_iter().chain(transfer::scenes(width, height));
         for (name, mut session) in by_keys.into_iter().chain(others) {
             golden.entry(name).or_default().add(&session.app);
-            faults.extend(faults_of(&format!("{name} at {width}x{height}"), &mut session));
+            faults.extend(faults_of(&format!("{name} at {width}x{height}"), &mut session.app));
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
@@ -114,7 +114,7 @@ fn every_state() {
     ];
     for (name, cluster) in states {
         compare(&format!("state_{name}"), &SIZES, |width, height| {
-            Session::of(cluster.clone(), width, height)
+            Session::of(cluster.clone(), width, height).app
         });
     }
 }
@@ -164,7 +164,7 @@ fn resolved_finding_stays_visible() {
 #[test]
 fn small_terminals() {
     compare("members_small", &[(60, 14), (30, 6)], |width, height| {
-        Session::of(samples::one_down(), width, height)
+        Session::of(samples::one_down(), width, height).app
     });
 }
 

@@ -38,7 +38,7 @@ fn every_cluster_size() {
     ];
     let sizes = [(80, 24), (100, 30), (132, 40), (160, 45), (220, 60)];
     for (name, cluster) in clusters {
-        let open = |width, height| Session::of(cluster.clone(), width, height);
+        let open = |width, height| Session::of(cluster.clone(), width, height).app;
         compare(&format!("overview_{name}"), &sizes, open);
     }
 }

@@ -181,7 +181,7 @@ fn layouts() {
         let mut golden = GoldenFile::default();
         for mut session in [small, large] {
             golden.add(&session.app);
-            assert_eq!(faults_of(name, &mut session), [""; 0]);
+            assert_eq!(faults_of(name, &mut session.app), [""; 0]);
             for (width, height) in [(1, 1), (60, 14), (61, 15), (97, 25)] {
                 draw(&session.app, width, height);
             }

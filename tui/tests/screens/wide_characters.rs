@@ -33,7 +33,7 @@ fn layouts() {
         [("members", ""), ("charts", ":charts fsync\n"), ("menu", "Ga"), ("keys", CITIES)]
     {
         compare(&format!("wide_{name}"), &[(80, 24), (160, 45)], |width, height| {
-            Session::of(cluster(), width, height).press(keys)
+            Session::of(cluster(), width, height).press(keys).app
         });
     }
 }
