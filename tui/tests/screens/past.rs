@@ -115,6 +115,25 @@ pub fn answer(query_id: u64, query: PastQuery) -> Reply {
     })
 }
 
+impl Session {
+    /// The latest query about the past, and its ID.
+    pub fn last_past_query(&self) -> Option<(u64, &PastQuery)> {
+        self.effects.iter().rev().find_map(|effect| match effect {
+            Effect::AskPast { query_id, query, .. } => Some((*query_id, query)),
+            _ => None,
+        })
+    }
+
+    /// The restore that the latest query about the past plans.
+    #[track_caller]
+    pub fn planned(&self) -> &Restore {
+        match self.last_past_query() {
+            Some((_, PastQuery::Plan { restore, .. })) => restore,
+            other => panic!("nothing was planned: {other:?}"),
+        }
+    }
+}
+
 fn live((width, height): (u16, u16)) -> Session {
     Session::new(samples::healthy(), width, height)
 }

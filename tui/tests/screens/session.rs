@@ -9,7 +9,7 @@ use quorate_cluster::plan::Progress;
 use quorate_keyspace::usage::{Breakdown, LargeKey, Node, Part, Size, Usage, VersionedKey};
 use quorate_observe::{ClusterSnapshot, MemberId, Quorum, Value, samples};
 use quorate_tui::app::{App, Effect, Message, Settings, World, update};
-use quorate_tui::past::{PastQuery, PastReply, Restore};
+use quorate_tui::past::PastReply;
 use quorate_tui::query::{
     Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, Matches,
     PrefixPart, PrefixSize, Query, Reply, Role, User, WatchUpdate,
@@ -127,23 +127,6 @@ impl Session {
             _ => None,
         };
         self.effects.iter().rev().find_map(id).expect("a query")
-    }
-
-    /// The latest query about the past, and its ID.
-    pub fn last_past_query(&self) -> Option<(u64, &PastQuery)> {
-        self.effects.iter().rev().find_map(|effect| match effect {
-            Effect::AskPast { query_id, query, .. } => Some((*query_id, query)),
-            _ => None,
-        })
-    }
-
-    /// The restore that the latest query about the past plans.
-    #[track_caller]
-    pub fn planned(&self) -> &Restore {
-        match self.last_past_query() {
-            Some((_, PastQuery::Plan { restore, .. })) => restore,
-            other => panic!("nothing was planned: {other:?}"),
-        }
     }
 
     /// Presses keys, with a newline as Enter. Queries are answered immediately.
