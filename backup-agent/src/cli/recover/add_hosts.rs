@@ -163,17 +163,22 @@ impl Dialogue<'_> {
         for plan in joined {
             unfinished.extend(Box::pin(addition.schedule_backups(plan)).await.err());
         }
-        let tasks = unfinished.iter().map(|it| it.step.clone());
-        ui.write_stderr(next_text(ui, &Vec::from_iter(tasks.chain(next))));
-        if unfinished.is_empty() {
-            return Ok(());
-        }
-        let names = Vec::from_iter(unfinished.iter().map(|it| it.host.as_str()));
-        Err(RecoveryError::host(
-            format!("cannot finish adding {}", names.join(", ")),
-            "Follow the steps above. The recovery does not have to be repeated.",
-        ))
+        finish(ui, &unfinished, next)
     }
+}
+
+/// Prints the next steps, and fails if a host is unfinished.
+fn finish(ui: &Ui, unfinished: &[Unfinished], next: Vec<String>) -> Result<()> {
+    let tasks = unfinished.iter().map(|it| it.step.clone());
+    ui.write_stderr(next_text(ui, &Vec::from_iter(tasks.chain(next))));
+    if unfinished.is_empty() {
+        return Ok(());
+    }
+    let names = Vec::from_iter(unfinished.iter().map(|it| it.host.as_str()));
+    Err(RecoveryError::host(
+        format!("cannot finish adding {}", names.join(", ")),
+        "Follow the steps above. The recovery does not have to be repeated.",
+    ))
 }
 
 impl<'a> Addition<'a> {
