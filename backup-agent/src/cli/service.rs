@@ -13,7 +13,7 @@ use quorate_host::installation::{
 use quorate_input::tidy;
 
 use super::daemon_set;
-use super::settings;
+use super::settings::{self, FileEntry};
 use crate::daemon::Status;
 
 pub const UNIT: &str = "quorate-backup-agent.service";
@@ -154,21 +154,18 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
     }
     variables.extend(given.into_iter().map(|(name, values)| (name, values.join(","))));
     variables.retain(|_, value| !tidy(value).value.is_empty());
-    let config =
-        variables.get(&Flag::Config.variable()).map(|file| settings::read(Path::new(file)));
-    let config = config.transpose()?.unwrap_or_default();
+    let config = config_file(&variables)?;
+    let is_in_config =
+        |flag: Flag| config.iter().any(|(key, values)| *key == flag.name() && values != &[""]);
     for (name, flag) in AWS_ADDRESS {
-        let is_in_config =
-            config.iter().any(|(key, values)| *key == flag.name() && values != &[""]);
-        if let Some(value) = variables.get(name).filter(|_| !is_in_config).cloned() {
+        if !is_in_config(flag)
+            && let Some(value) = variables.get(name).cloned()
+        {
             variables.entry(flag.variable()).or_insert(value);
         }
     }
     for (credential, flag) in CREDENTIALS {
-        let is_set = |flag: Flag| {
-            variables.contains_key(&flag.variable())
-                || config.iter().any(|(name, values)| *name == flag.name() && values != &[""])
-        };
+        let is_set = |flag: Flag| variables.contains_key(&flag.variable()) || is_in_config(flag);
         // Use a systemd credential only if its flag is not set. Use the client key only if a certificate is set too.
         let applies = !is_set(flag) && (flag != Flag::Key || is_set(Flag::Cert));
         if let Some(file) =
@@ -178,6 +175,12 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
         }
     }
     Ok(variables)
+}
+
+/// The config file that the service's variables name. Empty if they name none.
+pub fn config_file(variables: &BTreeMap<String, String>) -> Result<Vec<FileEntry>> {
+    let path = variables.get(&Flag::Config.variable());
+    path.map_or(Ok(Vec::new()), |path| settings::read(Path::new(path)))
 }
 
 pub fn is_set(name: &str) -> bool {

@@ -79,17 +79,15 @@ pub(super) fn read_service() -> Option<Service> {
 
 /// Merges the service's variables and its config file as the service itself does.
 pub(super) fn of_service(name: String, variables: &BTreeMap<String, String>) -> Service {
-    let of_etcdctl = |flag: &str| variable_of(flag).replace(VARIABLE_PREFIX, "ETCDCTL_");
-    let file = variables.get(&Flag::Config.variable()).map(|file| settings::read(Path::new(file)));
+    let own = |flag: &str| variables.get(&variable_of(flag)).cloned();
+    let etcdctls = |flag: &str| {
+        variables.get(&variable_of(flag).replace(VARIABLE_PREFIX, "ETCDCTL_")).cloned()
+    };
     let sources = Sources {
         purpose: Purpose::Daemon,
-        backup_variables: ConnectionFlags::from_settings(|it| {
-            variables.get(&variable_of(it)).cloned()
-        }),
-        backup_files: of_file(&file.and_then(Result::ok).unwrap_or_default()),
-        etcdctl_variables: ConnectionFlags::from_settings(|it| {
-            variables.get(&of_etcdctl(it)).cloned()
-        }),
+        backup_variables: ConnectionFlags::from_settings(own),
+        backup_files: of_file(&service::config_file(variables).unwrap_or_default()),
+        etcdctl_variables: ConnectionFlags::from_settings(etcdctls),
         ..Sources::default()
     };
     let flags = sources.merge(None);
