@@ -55,7 +55,7 @@ fn check_repeatedly(lab: &Lab, n_runs: usize) {
                     line.split("; ").skip(2).filter(|field| !field.starts_with("not checked"));
                 expect_success(output.status, warnings, &line)?;
                 assert!(line.len() <= 160, "{line}");
-                Ok(())
+                Ok::<(), String>(())
             })
         });
     }
@@ -72,7 +72,7 @@ fn doctor_is_brief(lab: &Lab) {
             .filter_map(|line| line.strip_prefix("WARNING").or(line.strip_prefix("CRITICAL")));
         expect_success(output.status, problems, &report)?;
         assert!(report.lines().count() <= 12, "{report}");
-        Ok(())
+        Ok::<(), String>(())
     });
 }
 

@@ -125,7 +125,7 @@ async fn a_member_that_installed_a_snapshot_is_not_stalled() {
     let rules = ["stall", "member-lag"];
     let has_caught_up = |cluster: &ClusterSnapshot| {
         let passed = evaluate(cluster, &Thresholds::default()).passed;
-        lab.cluster.members.iter().all(|member| member.applied_index.known() > Some(&7000))
+        cluster.members.iter().all(|member| member.applied_index.known() > Some(&7000))
             && rules.iter().all(|rule| passed.iter().any(|passed| passed.rule.name() == *rule))
     };
     let seen = dashboard.wait_until(second * 45, has_caught_up).await;

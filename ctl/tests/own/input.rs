@@ -119,11 +119,6 @@ fn unsupported_output_format_fails_like_etcdctl() {
     let follower = format!("{:x}", follower.unwrap().0);
     let moved = ctl(&["--endpoints", &endpoints, "move-leader", &follower, "-w", "fields"]);
     moved.assert_exit(4, "fields not supported as output format");
-    assert!(
-        output_of(&moved).contains("fields not supported as output format"),
-        "{}",
-        output_of(&moved)
-    );
 }
 
 #[test]
