@@ -23,8 +23,9 @@ const THREE: &str = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http:/
 /// The store's name has a space, which a printed command must quote.
 async fn start(version: &str, n_members: usize) -> Stage {
     let stage = Stage::start(version, n_members).await;
-    let store = Agent::with_directory(&stage.path("the store"));
-    stage.with_store(store)
+    let store_dir = stage.path("the store");
+    let store = Agent::with_directory(&store_dir);
+    Stage { store_dir, ..stage.with_store(store) }
 }
 
 impl Stage {
@@ -380,7 +381,7 @@ async fn a_damaged_delta_is_reported_and_recorded_again() {
     stage.status(|status| status["recorded_at"].is_string()).await;
     let first = put(&member, "a", "1").await;
     stage.store.wait_recorded(first).await;
-    let timeline = std::fs::read_dir(stage.path("the store")).expect("a store").flatten();
+    let timeline = std::fs::read_dir(&stage.store_dir).expect("a store").flatten();
     let deltas = timeline.filter_map(|entry| std::fs::read_dir(entry.path().join("deltas")).ok());
     let delta = deltas.flatten().flatten().next().expect("a delta").path();
     for value in ["2", "3"] {

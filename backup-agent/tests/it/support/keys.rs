@@ -31,7 +31,8 @@ pub async fn put(client: &Client, key: &str, value: &str) -> i64 {
 }
 
 pub async fn put_leased(client: &Client, key: &str, value: &str, lease: i64) -> i64 {
-    let (key, value) = (key.to_owned().into(), value.to_owned().into());
+    let key = key.to_owned().into();
+    let value = value.to_owned().into();
     let request = pb::PutRequest { key, value, lease, ..Default::default() };
     client.kv().put(request).await.expect("a put").header.expect("a header").revision
 }
@@ -53,7 +54,8 @@ pub async fn delete(client: &Client, key: &str) -> i64 {
 }
 
 pub async fn delete_prefix(client: &Client, prefix: &str) {
-    let (key, range_end) = (prefix.to_owned().into(), prefix_end(prefix.as_bytes()));
+    let key = prefix.to_owned().into();
+    let range_end = prefix_end(prefix.as_bytes());
     let request = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
     client.kv().delete(request).await.expect("deleted");
 }

@@ -27,7 +27,6 @@ pub const NEXT_KEYS: (&str, &str) = ("AKIAQUORATENEXT", "the-next-secret-for-tes
 
 /// An injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-
 pub enum Fault {
     None,
     /// Every write after the first part is answered by 403, as when a credential expires.
