@@ -143,7 +143,14 @@ mod tests {
     #[test]
     fn an_orchestrator_needs_no_restart_policy() {
         let container = |label: &str| json!({"Config": {"Labels": {label: ""}}, "HostConfig": {"RestartPolicy": {"Name": "no"}}});
-        assert_eq!(restart_policy(&container("com.docker.swarm.task.id")), None);
-        assert_eq!(restart_policy(&container("maintainer")), Some("no"));
+        let member = json!({
+            "kind": "container", "server": "etcd", "evidence": [], "name": "m1", "endpoints": [], "advertised_client_urls": [],
+            "peer_urls": [], "metrics_urls": [], "data_dir": "/var/lib/etcd", "settings": {}, "mounts": [],
+            "control": {"type": "container", "runtime": "docker", "name": "etcd"},
+        });
+        let member: Installation = serde_json::from_value(member).unwrap();
+        assert!(of_container(&member, &container("com.docker.swarm.task.id")).is_none());
+        let fault = of_container(&member, &container("maintainer")).unwrap();
+        assert!(fault.evidence.contains("no restart policy"), "{}", fault.evidence);
     }
 }
