@@ -257,7 +257,7 @@ fn a_large_chinese_value_is_shown() {
 fn space_is_exact_and_can_be_navigated() {
     let scene = Scene::open(Cluster::start(1));
     scene.put_all((0..25).map(|n| (format!("/registry/configmaps/default/c{n}"), "x")));
-    let big = |n| (format!("/registry/configmaps/shop/big{n}"), "x".repeat((100 << 10) + n));
+    let big = |n: usize| (format!("/registry/configmaps/shop/big{n}"), "x".repeat((100 << 10) + n));
     scene.put_all((0..4).map(big));
     scene.press_for("4 Tab Enter", "/registry/configmaps/   401 KiB in 29 keys");
     scene.press("Enter");
