@@ -87,7 +87,7 @@ fn the_only_good_member_is_not_outvoted() {
     assert!(says("not_checked", "the data of m4 was not hashed")(&report));
     ctl_ok(&[&m1_only, "member", "promote", id, "--guarded"]);
     doctor_until(&[&m1_only], says("passed", "2 voters had the same data"));
-    let value = lab.ok(&["get", "/marked", "--print-value-only"]);
+    let value = ctl_ok(&["--endpoints", &url, "get", "/marked", "--print-value-only"]);
     assert_eq!(value.trim().as_bytes(), MARK);
 }
 

@@ -74,7 +74,7 @@ fn the_path_of_etcds_database_stands_for_a_quorate_member() {
     ]);
     Printed::of(&mut restore).ok();
     for file in ["saved.db", "by-ctl/member/snap/db", "by-server/member/snap/db"] {
-        assert_eq!(json(&["hashkv", &path(file)])["hash"], hash, "{file}");
+        assert_eq!(json(&["hashkv", &lab.path(file)])["hash"], hash, "{file}");
     }
     quorate(&["backup", "verify", "--from-file", &database]).assert_fails("snapshot export");
 

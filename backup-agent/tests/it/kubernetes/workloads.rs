@@ -6,6 +6,7 @@ use testbed::wait_for;
 
 use super::control_plane::ControlPlane;
 use super::controllers::wait_until_gone;
+use crate::support::assert_shows;
 
 const NAMESPACE: &str = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}";
 
