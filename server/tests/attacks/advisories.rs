@@ -1,11 +1,12 @@
 //! Regression tests for etcd's six published vulnerabilities of 2026. Each exploit fails against Quorate, and succeeds
 //! against etcd 3.5.1 if that release is affected.
 
-use super::fixture::{Fixture, TIMEOUT, always, nested, old_etcd, permission, put, range};
+use super::fixture::{Fixture, TIMEOUT, nested, old_etcd, permission};
+use crate::common::requests::{always, create, put, range, watch_of};
+use crate::common::servers::curl_as;
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
@@ -115,15 +116,10 @@ async fn cve_2026_44283_put_inside_a_transaction() {
 }
 
 /// Whether alice, who can read only `b`, receives events for later keys.
-async fn sees_later_keys(program: &Path, range_end: &'static [u8]) -> bool {
+async fn sees_later_keys(program: &Path, range_end: &str) -> bool {
     let fixture = Fixture::start(program, 1, &[]);
     let (root, alice) = fixture.with_alice(&[permission(Read, "b", "")]).await;
-    let create = pb::WatchCreateRequest {
-        key: "b".into(),
-        range_end: range_end.into(),
-        ..Default::default()
-    };
-    let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let request = create(watch_of("b", range_end));
     let requests = tokio_stream::iter([request]).chain(tokio_stream::pending());
     let mut answers = alice.watch().watch(alice.request(requests)).await.unwrap().into_inner();
     let first = tokio::time::timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap();
@@ -148,10 +144,10 @@ async fn sees_later_keys(program: &Path, range_end: &'static [u8]) -> bool {
 /// GHSA-xg4h-6gfc-h4m8: permission for one key allows an open-ended watch from that key.
 #[tokio::test]
 async fn ghsa_xg4h_6gfc_h4m8_watch_without_end() {
-    assert!(!sees_later_keys(programs::server(), b"\0").await);
-    assert!(!sees_later_keys(programs::server(), b"t").await);
+    assert!(!sees_later_keys(programs::server(), "\0").await);
+    assert!(!sees_later_keys(programs::server(), "t").await);
     assert!(
-        sees_later_keys(&old_etcd(), b"\0").await,
+        sees_later_keys(&old_etcd(), "\0").await,
         "control failed: the old etcd is not vulnerable"
     );
 }
@@ -185,16 +181,8 @@ fn is_served(pki: &Pki, pair: &Pair, grpc: u16, http: u16) -> (bool, bool) {
         .args(["put", "a", "b"])
         .output()
         .unwrap();
-    let curl = Command::new("curl")
-        .args(["-sS", "--max-time", "20", "--cacert"])
-        .arg(pki.ca())
-        .arg("--cert")
-        .arg(&pair.cert)
-        .arg("--key")
-        .arg(&pair.key)
-        .arg(format!("https://127.0.0.1:{http}/health"))
-        .output()
-        .unwrap();
+    let health = format!("https://127.0.0.1:{http}/health");
+    let curl = curl_as(pair, pki).args(["-sS", "--max-time", "20", &health]).output().unwrap();
     (etcdctl.status.success(), curl.status.success())
 }
 
@@ -210,11 +198,8 @@ fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
     let mut flags = vec![
         "--listen-client-urls=https://127.0.0.1:{}".to_owned(),
         "--listen-client-http-urls=https://127.0.0.1:{2}".to_owned(),
-        format!("--cert-file={}", server.cert.display()),
-        format!("--key-file={}", server.key.display()),
-        format!("--trusted-ca-file={}", pki.ca().display()),
-        "--client-cert-auth".to_owned(),
     ];
+    flags.extend(server.server_flags(&pki, ""));
     let (_unlisted, grpc, http) =
         start_single_node(programs::server(), dir.path(), "unlisted", &flags);
     assert_eq!(
@@ -265,11 +250,9 @@ fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
 #[test]
 fn pr_22147_endless_body_on_the_peer_port() {
     let fixture = Fixture::start(programs::server(), 1, &[]);
-    let log = fixture.cluster.members[0].process.log_text();
-    let at = log.find("m1=http://127.0.0.1:").unwrap() + "m1=http://127.0.0.1:".len();
-    let peer: String = log[at..].chars().take_while(char::is_ascii_digit).collect();
+    let peer = fixture.cluster.members[0].peer_url.trim_start_matches("http://");
     for path in ["/leases", "/leases/internal", "/raft/snapshot", "/members/promote/1"] {
-        let mut stream = TcpStream::connect(("127.0.0.1", peer.parse().unwrap())).unwrap();
+        let mut stream = TcpStream::connect(peer).unwrap();
         stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         let head = format!("POST {path} HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n");
         stream.write_all(head.as_bytes()).unwrap();

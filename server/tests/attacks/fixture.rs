@@ -1,5 +1,6 @@
 //! The fixture for security tests: a cluster of Quorate or etcd, and clients with and without a token.
 
+use crate::common::requests::{always, b, put, range};
 use quorate_proto::authpb::{Permission, permission::Type};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
@@ -139,27 +140,9 @@ impl Caller {
     }
 }
 
-fn bytes(text: &str) -> bytes::Bytes {
-    bytes::Bytes::copy_from_slice(text.as_bytes())
-}
-
-pub fn put(key: &str, value: &str) -> pb::PutRequest {
-    pb::PutRequest { key: bytes(key), value: bytes(value), ..Default::default() }
-}
-
-pub fn range(key: &str, end: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: bytes(key), range_end: bytes(end), ..Default::default() }
-}
-
 /// A permission for `[key, end)`, or for one key if `end` is empty.
 pub fn permission(kind: Type, key: &str, end: &str) -> Permission {
-    Permission { perm_type: kind as i32, key: bytes(key), range_end: bytes(end) }
-}
-
-/// An unconditional transaction.
-pub fn always(ops: Vec<Op>) -> pb::TxnRequest {
-    let ops = ops.into_iter().map(|op| pb::RequestOp { request: Some(op) });
-    pb::TxnRequest { success: ops.collect(), ..Default::default() }
+    Permission { perm_type: kind as i32, key: b(key), range_end: b(end) }
 }
 
 /// Nests a transaction `levels` deep.

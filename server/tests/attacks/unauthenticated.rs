@@ -1,11 +1,11 @@
 //! Calls every RPC without a token and with an invalid one, so that a new RPC without an authentication check fails at once.
 
-use super::fixture::{Caller, Fixture, TIMEOUT, always, range};
+use super::fixture::{Caller, Fixture, TIMEOUT};
+use crate::common::requests::{always, create, range, watch_of};
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_proto::v3electionpb as epb;
 use testbed::programs;
 use tokio_stream::StreamExt;
@@ -70,11 +70,7 @@ fn message(path: &str) -> Vec<u8> {
     let leader = epb::LeaderKey { name: "k".into(), key: "k".into(), rev: 1, lease: 1 };
     match path {
         "/etcdserverpb.KV/Txn" => always(vec![Op::RequestRange(range("k", ""))]).encode_to_vec(),
-        "/etcdserverpb.Watch/Watch" => {
-            let create = pb::WatchCreateRequest { key: "k".into(), ..Default::default() };
-            let request_union = Some(RequestUnion::CreateRequest(create));
-            pb::WatchRequest { request_union }.encode_to_vec()
-        }
+        "/etcdserverpb.Watch/Watch" => create(watch_of("k", "")).encode_to_vec(),
         "/etcdserverpb.Cluster/MemberAdd" => {
             let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
             pb::MemberAddRequest { peer_ur_ls, is_learner: true }.encode_to_vec()

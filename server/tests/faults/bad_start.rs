@@ -1,6 +1,5 @@
 //! Startup with bad input must print one clear line that says what to do, exit non-zero, and leave the data unchanged.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -14,6 +13,7 @@ use testbed::{Process, free_ports, free_url, member_flags, programs};
 
 use super::disk::Tmpfs;
 use super::fixture::READY_MAX;
+use crate::common::files::tree;
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -136,22 +136,6 @@ fn repeated(line: &str) -> Option<String> {
     twice.map(|(_, run)| run.clone()).or_else(|| (restarts > 1).then(|| "restart".to_owned()))
 }
 
-/// Every file under a directory, with its contents.
-fn tree(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
-    let mut all = BTreeMap::new();
-    for entry in fs::read_dir(dir).into_iter().flatten() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            all.extend(tree(&path));
-            all.insert(path, None);
-        } else {
-            let content = fs::read(&path).unwrap();
-            all.insert(path, Some(content));
-        }
-    }
-    all
-}
-
 fn flip(file: &Path, at: usize) {
     let mut bytes = fs::read(file).unwrap();
     bytes[at] ^= 0xff;
@@ -183,14 +167,10 @@ fn used_port() {
 #[test]
 fn mismatched_initial_cluster() {
     let node = SingleNode::new();
-    node.assert_fails_unchanged(
-        &["--initial-cluster=other=http://127.0.0.1:1"],
-        &["initial-cluster", "Make"],
-    );
-    node.assert_fails_unchanged(
-        &["--initial-cluster=m1=http://127.0.0.1:1"],
-        &["initial-cluster", "Make"],
-    );
+    for name in ["other", "m1"] {
+        let cluster = format!("--initial-cluster={name}=http://127.0.0.1:1");
+        node.assert_fails_unchanged(&[&cluster], &["initial-cluster", "Make"]);
+    }
     assert!(!node.data().exists(), "a failed start must not create the data directory");
 }
 
@@ -198,8 +178,7 @@ fn mismatched_initial_cluster() {
 #[test]
 fn wrong_cluster() {
     let (node, other) = (SingleNode::new(), SingleNode::new());
-    let mut running = other.process(&[]);
-    running.start_and_wait(READY_MAX).unwrap();
+    let mut running = other.running(&[]);
     let peer = |node: &SingleNode| {
         let flag =
             node.flags.iter().find_map(|flag| flag.strip_prefix("--initial-advertise-peer-urls="));
@@ -260,8 +239,7 @@ fn assert_rejects_wal_of(one: &SingleNode, other: &SingleNode) {
     one.assert_fails_cleanly(&[], &["does not match", "restore a snapshot"]);
     fs::remove_dir_all(&log).unwrap();
     fs::rename(&aside, &log).unwrap();
-    let mut process = one.process(&[]);
-    process.start_and_wait(READY_MAX).unwrap();
+    one.running(&[]);
 }
 
 /// The WAL is missing, as with a forgotten mount. A member that has lost its votes and acknowledgements must not vote.
@@ -290,18 +268,12 @@ fn empty_wal_dir() {
 #[test]
 fn older_log() {
     let node = SingleNode::new();
-    let starts = |times: usize| {
-        for _ in 0..times {
-            let mut process = node.running(&[]);
-            process.stop(READY_MAX).unwrap();
-            fs::remove_file(&process.log).unwrap();
-        }
-    };
-    starts(1);
+    node.run_once();
     let (log, older) = (node.data().join("member/wal"), node.dir.path().join("older"));
     let copied = Command::new("cp").arg("-r").args([&log, &older]).status();
     assert!(copied.unwrap().success());
-    starts(2);
+    node.run_once();
+    node.run_once();
     fs::remove_dir_all(&log).unwrap();
     fs::rename(&older, &log).unwrap();
     node.assert_fails_cleanly(&[], &["has lost its tail", "add it again"]);
@@ -364,8 +336,7 @@ fn data_dir_in_use() {
         let n = usize::from(kind == "peer");
         format!("--listen-{kind}-urls=http://127.0.0.1:{}", ports[n])
     });
-    let second = node.process(&[&client, &peer]);
-    let mut second = second;
+    let mut second = node.process(&[&client, &peer]);
     second.start().unwrap();
     assert!(!second.wait().unwrap().success());
     assert!(process.is_running());

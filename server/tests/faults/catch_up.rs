@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::request_op::Request;
-use quorate_proto::etcdserverpb::{self as pb, PutRequest, RequestOp, TxnRequest, WatchResponse};
+use quorate_proto::etcdserverpb::{self as pb, WatchResponse};
 use quorate_proto::v3electionpb::LeaderRequest;
 use quorate_proto::v3electionpb::election_client::ElectionClient;
 use quorate_proto::v3lockpb::LockRequest;
@@ -18,6 +18,7 @@ use super::disk::Tmpfs;
 use super::fixture::{Fixture, STABLE_LEADER};
 use super::pause::put;
 use super::{query, rpc};
+use crate::common::requests;
 
 /// Enough data that installing it takes much longer than delivering a signal.
 const TXNS: usize = 50;
@@ -25,11 +26,17 @@ const KEYS_PER_TXN: usize = 5_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROOT: &str = "root";
 
+/// Three members that keep only a short log.
+fn start(extra: &[&str]) -> Fixture {
+    let flags = ["--snapshot-count=5", "--snapshot-catchup-entries=2", STABLE_LEADER];
+    Fixture::start(&[&flags, extra].concat())
+}
+
 /// Writes until the leader has purged the entries that the stopped member needs. Until then, it would catch up from the log.
 async fn wait_for_the_purge(fixture: &Fixture, leader: usize) {
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
     until("the purge", TIMEOUT, async || {
-        kv.put(rpc::put_request("purge", "")).await.ok()?;
+        kv.put(requests::put("purge", "")).await.ok()?;
         let mut logs = fixture.cluster.members.iter().map(|member| member.process.log_text());
         logs.any(|log| log.contains("no longer keeping the log")).then_some(())
     })
@@ -43,24 +50,14 @@ async fn wait_for_the_purge(fixture: &Fixture, leader: usize) {
 #[ignore = "long"]
 async fn shutdown_interrupts_a_snapshot_install() {
     let ops = format!("--max-txn-ops={KEYS_PER_TXN}");
-    let mut fixture = Fixture::start(&[
-        "--snapshot-count=5",
-        "--snapshot-catchup-entries=2",
-        STABLE_LEADER,
-        &ops,
-    ]);
+    let mut fixture = start(&[&ops]);
     let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let behind = (leader + 1) % 3;
     fixture.cluster.kill(&[behind]);
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
     for txn in 0..TXNS {
-        let put = |n| {
-            let (key, value) = (format!("{txn}/{n}").into(), vec![b'v'; 200].into());
-            let put = PutRequest { key, value, ..PutRequest::default() };
-            RequestOp { request: Some(Request::RequestPut(put)) }
-        };
-        let success = (0..KEYS_PER_TXN).map(put).collect();
-        let request = TxnRequest { success, ..TxnRequest::default() };
+        let put = |n| Request::RequestPut(requests::put(&format!("{txn}/{n}"), [b'v'; 200]));
+        let request = requests::always((0..KEYS_PER_TXN).map(put).collect());
         until("a txn", TIMEOUT, async || kv.txn(request.clone()).await).await;
     }
     wait_for_the_purge(&fixture, leader).await;
@@ -84,15 +81,13 @@ async fn shutdown_interrupts_a_snapshot_install() {
 /// The member exits, so that nobody counts it as a voter that is up. It catches up once there is room.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_room_for_the_snapshot_exits() {
-    let mut fixture =
-        Fixture::start(&["--snapshot-count=5", "--snapshot-catchup-entries=2", STABLE_LEADER]);
+    let mut fixture = start(&[]);
     let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let behind = (leader + 1) % 3;
     fixture.cluster.kill(&[behind]);
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
     for n in 0..40 {
-        let (key, value) = (format!("{n}").into(), vec![b'v'; 1 << 20].into());
-        let put = PutRequest { key, value, ..PutRequest::default() };
+        let put = requests::put(&format!("{n}"), vec![b'v'; 1 << 20]);
         until("a put", TIMEOUT, async || kv.put(put.clone()).await).await;
     }
     wait_for_the_purge(&fixture, leader).await;
@@ -109,15 +104,9 @@ async fn a_member_without_room_for_the_snapshot_exits() {
     assert!(query::members_agree(&fixture.urls).await > 40);
 }
 
-/// Three members that keep only a short log. Member 0 has the watchers, and member 1 leads.
-async fn start_with_short_log() -> Fixture {
-    let fixture = Fixture::start(&[
-        "--snapshot-count=5",
-        "--snapshot-catchup-entries=2",
-        "--backend-batch-limit=1",
-        "--bcrypt-cost=4",
-        STABLE_LEADER,
-    ]);
+/// Member 0 has the watchers, and member 1 leads.
+async fn start_with_leader() -> Fixture {
+    let fixture = start(&["--backend-batch-limit=1", "--bcrypt-cost=4"]);
     rpc::make_leader(&fixture.urls, 1).await;
     fixture
 }
@@ -170,7 +159,7 @@ async fn current_watch(fixture: &Fixture) -> Streaming<WatchResponse> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn watches_survive_a_snapshot() {
-    let fixture = start_with_short_log().await;
+    let fixture = start_with_leader().await;
     let url = fixture.urls[0].clone();
     put(&url, "lock/holder", "").await;
     put(&url, "election/leader", "0").await;
@@ -203,12 +192,12 @@ async fn watches_survive_a_snapshot() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn a_snapshot_cancels_compacted_watches() {
-    let fixture = start_with_short_log().await;
+    let fixture = start_with_leader().await;
     let mut watch = current_watch(&fixture).await;
     let mut revision = 0;
     miss(&fixture, 1, async |leader| {
         let mut kv = query::kv(leader, TIMEOUT);
-        let response = kv.put(rpc::put_request("k", "v")).await.unwrap().into_inner();
+        let response = kv.put(requests::put("k", "v")).await.unwrap().into_inner();
         revision = response.header.unwrap().revision;
         kv.compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
     })
@@ -221,7 +210,7 @@ async fn a_snapshot_cancels_compacted_watches() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn a_snapshot_cancels_forbidden_watches() {
-    let fixture = start_with_short_log().await;
+    let fixture = start_with_leader().await;
     let mut watch = current_watch(&fixture).await;
     miss(&fixture, 1, async |leader| {
         put(leader, "secret", "").await;

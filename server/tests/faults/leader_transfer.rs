@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_proto::etcdserverpb::kv_client::KvClient;
+use quorate_proto::etcdserverpb::MoveLeaderRequest;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use quorate_proto::etcdserverpb::{MoveLeaderRequest, PutRequest};
 use rustix::process::Signal;
 use testbed::wait::until;
 
 use super::fixture::{Fixture, STABLE_LEADER};
 use super::query;
 use super::rpc::member_id;
+use crate::common::requests;
 
 /// Without a transfer, no follower campaigns until this long after the last heartbeat.
 const SLOW_ELECTION: &str = "--election-timeout=5000";
@@ -43,7 +43,7 @@ async fn sigterm_transfers_leadership() {
     let (n, term) = query::leader(&fixture.urls, Duration::from_secs(20)).await;
     query::same_revision(&fixture.urls, Duration::from_secs(20)).await;
     let old = member_id(&fixture.urls[n]).await;
-    let others: Vec<String> = (0..3).filter(|m| *m != n).map(|m| fixture.urls[m].clone()).collect();
+    let others = fixture.urls_except(n);
     let start = Instant::now();
     fixture.cluster.members[n].process.signal(Signal::TERM).unwrap();
     let mut process = fixture.cluster.members.remove(n).process;
@@ -114,11 +114,9 @@ async fn a_stopping_member_completes_accepted_requests() {
 
 /// Writes until a write fails, and returns why.
 async fn write_until_error(url: String, n: usize, n_written: Arc<AtomicUsize>) -> tonic::Status {
-    let mut client = KvClient::new(query::channel(&url, Duration::from_secs(10)));
+    let mut client = query::kv(&url, Duration::from_secs(10));
     loop {
-        let key = format!("writer/{n}").into();
-        let request = PutRequest { key, value: "v".into(), ..Default::default() };
-        if let Err(status) = client.put(request).await {
+        if let Err(status) = client.put(requests::put(&format!("writer/{n}"), "v")).await {
             return status;
         }
         n_written.fetch_add(1, Ordering::Relaxed);

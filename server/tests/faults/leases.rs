@@ -17,6 +17,7 @@ use super::disk::Component;
 use super::fixture::{Fixture, TIMEOUT};
 use super::pause::put;
 use super::{query, rpc};
+use crate::common::requests;
 
 /// Hangs the leader's WAL, and returns when a sync is blocked in it.
 async fn hang_wal(fixture: &Fixture, leader: usize) {
@@ -27,7 +28,7 @@ async fn hang_wal(fixture: &Fixture, leader: usize) {
     let disk = fixture.disk(leader, Component::Wal);
     disk.hang();
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
-    tokio::spawn(async move { kv.put(rpc::put_request("k", "hung")).await });
+    tokio::spawn(async move { kv.put(requests::put("k", "hung")).await });
     until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
 }
 

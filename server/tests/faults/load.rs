@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::kv_client::KvClient;
+use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::response_op::Response;
-use quorate_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
-    request_op,
-};
+use quorate_proto::etcdserverpb::{Compare, ResponseHeader};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use testbed::wait::until;
@@ -20,6 +18,7 @@ use tonic::transport::Channel;
 
 use super::history::{History, Operation};
 use super::query;
+use crate::common::requests::{always, delete, put, range, txn};
 
 const CLIENTS: usize = 6;
 /// Keys shared by all clients. Each epoch uses new ones, to keep the histories short.
@@ -119,7 +118,7 @@ impl Client {
 
     async fn put(&mut self, key: &str, began: Duration) -> Answer<()> {
         let value = self.history.new_value();
-        let answer = self.member().put(put_request(key, value)).await;
+        let answer = self.member().put(put(key, value.to_string())).await;
         self.history.record(key, Operation::Put(value), began, answer.is_ok());
         let revision = revision(answer?.into_inner().header.as_ref());
         self.history.acknowledge(key, Some(value), revision);
@@ -127,8 +126,7 @@ impl Client {
     }
 
     async fn get(&mut self, key: &str, began: Duration) -> Answer<()> {
-        let range = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
-        let answer = self.member().range(range).await?.into_inner();
+        let answer = self.member().range(range(key, "")).await?.into_inner();
         let found = answer.kvs.first().map(|kv| number(&kv.value));
         self.history.record(key, Operation::Get(found), began, true);
         self.last_seen = Some((key.to_owned(), found));
@@ -150,11 +148,7 @@ impl Client {
             target_union: Some(union),
             ..Compare::default()
         };
-        let txn = TxnRequest {
-            compare: vec![value_matches],
-            success: vec![put_op(&key, to)],
-            failure: Vec::new(),
-        };
+        let txn = txn(vec![value_matches], vec![put_op(&key, to)], Vec::new());
         let answer = self.member().txn(txn).await;
         let succeeded = answer.as_ref().is_ok_and(|answer| answer.get_ref().succeeded);
         self.history.record(&key, Operation::Swap { from, to, succeeded }, began, answer.is_ok());
@@ -167,9 +161,7 @@ impl Client {
     }
 
     async fn delete(&mut self, key: &str, began: Duration) -> Answer<()> {
-        let delete =
-            DeleteRangeRequest { key: key.to_owned().into(), ..DeleteRangeRequest::default() };
-        let answer = self.member().delete_range(delete).await;
+        let answer = self.member().delete_range(delete(key, "")).await;
         let existed = answer.as_ref().is_ok_and(|answer| answer.get_ref().deleted == 1);
         self.history.record(key, Operation::Delete { existed }, began, answer.is_ok());
         let answer = answer?.into_inner();
@@ -183,10 +175,8 @@ impl Client {
     async fn pair(&mut self, epoch: usize) -> Answer<()> {
         let value = self.history.new_value();
         let keys = ["a", "b"].map(|side| format!("pair/{epoch}/{}/{side}", self.name));
-        let read = RangeRequest { key: keys[0].clone().into(), ..RangeRequest::default() };
-        let read = RequestOp { request: Some(request_op::Request::RequestRange(read)) };
-        let success = vec![put_op(&keys[0], value), put_op(&keys[1], value), read];
-        let txn = TxnRequest { success, ..TxnRequest::default() };
+        let read = Op::RequestRange(range(&keys[0], ""));
+        let txn = always(vec![put_op(&keys[0], value), put_op(&keys[1], value), read]);
         let answer = self.member().txn(txn).await?.into_inner();
         let Some(Response::ResponseRange(range)) = answer.responses[2].response.clone() else {
             panic!("expected a range response: {answer:?}")
@@ -208,14 +198,6 @@ fn number(value: &[u8]) -> u64 {
     std::str::from_utf8(value).unwrap().parse().expect("values are numbers")
 }
 
-fn put_request(key: &str, value: u64) -> PutRequest {
-    PutRequest {
-        key: key.to_owned().into(),
-        value: value.to_string().into(),
-        ..PutRequest::default()
-    }
-}
-
-fn put_op(key: &str, value: u64) -> RequestOp {
-    RequestOp { request: Some(request_op::Request::RequestPut(put_request(key, value))) }
+fn put_op(key: &str, value: u64) -> Op {
+    Op::RequestPut(put(key, value.to_string()))
 }

@@ -8,6 +8,9 @@
 
 mod bad_start;
 mod catch_up;
+#[path = "../common/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod common;
 mod crash;
 mod disk;
 mod fixture;

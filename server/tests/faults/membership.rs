@@ -7,7 +7,7 @@ use futures::future::join_all;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::{
-    MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, RangeRequest,
+    MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
 };
 use rustix::process::Signal;
 use testbed::free_url;
@@ -20,6 +20,7 @@ use super::disk::Component;
 use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT};
 use super::pause::put;
 use super::{query, rpc};
+use crate::common::requests;
 
 /// Disables the strict check, which rejects changes until all members have been connected for five seconds.
 const FLAGS: &[&str] = &["--strict-reconfig-check=false"];
@@ -78,8 +79,7 @@ async fn a_removed_leader_of_two_serves_no_stale_read() {
         query::leader(&survivor, TIMEOUT).await;
         put(&survivor[0], "k", "new").await;
         let reads = channels.into_iter().map(|channel| async {
-            let request = RangeRequest { key: "k".into(), ..RangeRequest::default() };
-            timeout(rpc::ATTEMPT, KvClient::new(channel).range(request)).await
+            timeout(rpc::ATTEMPT, KvClient::new(channel).range(requests::range("k", ""))).await
         });
         let resume = async {
             sleep(Duration::from_millis(100)).await;
@@ -103,7 +103,7 @@ async fn replace_one_of_two(kills_leader: bool) {
     fixture.cluster.kill(&[killed]);
     fixture.join(&added, FLAGS);
     let mut kv = query::kv(&fixture.urls[survivor], rpc::ATTEMPT);
-    let write = async || kv.put(rpc::put_request("k", "v")).await.ok();
+    let write = async || kv.put(requests::put("k", "v")).await.ok();
     until("a write with two of three voters running", TIMEOUT, write).await;
     query::members_agree(&fixture.urls_except(killed)).await;
 }
@@ -194,7 +194,7 @@ async fn an_update_does_not_bring_back_a_removed_member() {
     let peer_url = free_url();
     let update = MemberUpdateRequest { id, peer_ur_ls: vec![peer_url.clone()] };
     race_with_removal(&fixture, id, rpc::cluster(&fixture.urls[0]).member_update(update)).await;
-    let write = query::kv(&fixture.urls[0], TIMEOUT).put(rpc::put_request("k", "after")).await;
+    let write = query::kv(&fixture.urls[0], TIMEOUT).put(requests::put("k", "after")).await;
     write.expect("the only member must have quorum");
     assert_not_contacted(&peer_url).await;
 }
@@ -212,7 +212,7 @@ async fn a_promotion_does_not_bring_back_a_removed_member() {
     }
     race_with_removal(&fixture, id, client.member_promote(MemberPromoteRequest { id })).await;
     fixture.cluster.kill(&[n]);
-    let write = query::kv(&fixture.urls[0], TIMEOUT).put(rpc::put_request("k", "after")).await;
+    let write = query::kv(&fixture.urls[0], TIMEOUT).put(requests::put("k", "after")).await;
     write.expect("the only member must have quorum");
     assert_not_contacted(&peer_url).await;
 }

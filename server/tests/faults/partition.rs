@@ -9,6 +9,7 @@ use super::load::Load;
 use super::namespaces::IsolatedCluster;
 use super::pause::put;
 use super::{journal, linearizable, query};
+use crate::common::requests;
 
 /// A member without quorum must fail a request within etcd's timeout (5 s plus two elections), plus a margin.
 /// The margin is too short for a second such timeout.
@@ -86,14 +87,9 @@ async fn assert_no_quorum(url: &str) {
     let start = Instant::now();
     let timeout = REJECT_TIMEOUT + Duration::from_secs(5);
     let read = query::get(url, "canary", false, timeout);
-    let request = quorate_proto::etcdserverpb::PutRequest {
-        key: "lonely".into(),
-        value: "1".into(),
-        ..Default::default()
-    };
     let mut kv = query::kv(url, timeout);
     let read = async { (read.await, start.elapsed()) };
-    let write = async { (kv.put(request).await, start.elapsed()) };
+    let write = async { (kv.put(requests::put("lonely", "1")).await, start.elapsed()) };
     let ((read, read_took), (write, write_took)) = tokio::join!(read, write);
     let (read, write) = (read.unwrap_err(), write.unwrap_err());
     println!("without a quorum: read {:?} after {read_took:.0?}", read.message());

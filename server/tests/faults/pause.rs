@@ -8,6 +8,7 @@ use testbed::wait::until;
 use super::fixture::{Fixture, seeded_rng};
 use super::load::Load;
 use super::{crash, query};
+use crate::common::requests;
 
 const ROUNDS: usize = 5;
 const PAUSED_READS: usize = 8;
@@ -25,8 +26,7 @@ async fn woken_leader_serves_no_stale_read() {
         let (n, term) = query::leader(&fixture.urls, Duration::from_secs(20)).await;
         put(&fixture.urls[n], "canary", &format!("{round} before")).await;
         fixture.cluster.members[n].process.signal(Signal::STOP).unwrap();
-        let others: Vec<String> =
-            (0..3).filter(|m| *m != n).map(|m| fixture.urls[m].clone()).collect();
+        let others = fixture.urls_except(n);
         let new_term = query::leader(&others, Duration::from_secs(20)).await.1;
         assert!(new_term > term);
         let after = format!("{round} after");
@@ -63,13 +63,8 @@ async fn woken_leader_serves_no_stale_read() {
 
 /// Retries a put until it is acknowledged, because an election may have just ended.
 pub async fn put(url: &str, key: &str, value: &str) {
-    let request = quorate_proto::etcdserverpb::PutRequest {
-        key: key.to_owned().into(),
-        value: value.to_owned().into(),
-        ..Default::default()
-    };
     until("a put", Duration::from_secs(30), async || {
-        query::kv(url, Duration::from_secs(5)).put(request.clone()).await
+        query::kv(url, Duration::from_secs(5)).put(requests::put(key, value)).await
     })
     .await;
 }

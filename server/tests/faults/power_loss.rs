@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_etcd_files::datadir::{InitialCluster, create_log};
 use quorate_etcd_files::lossy_disk::{LossyDisk, PowerLoss};
 use quorate_etcd_files::wal;
-use quorate_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
+use quorate_proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
 use quorate_server::apply::{Applier, Outcome, Reply, State};
 use quorate_server::auth::AuthStore;
 use quorate_server::clock::SystemClock;
@@ -25,6 +25,7 @@ use testbed::wait::until;
 use tokio::task::JoinSet;
 
 use super::fixture::seeded_rng;
+use crate::common::requests;
 
 const WAL: &str = "/data/member/wal";
 const SNAP: &str = "/data/member/snap";
@@ -111,12 +112,7 @@ impl Member {
 }
 
 fn put(key: &str) -> EntryBuilder {
-    let put = PutRequest {
-        key: key.to_owned().into(),
-        value: key.to_owned().into(),
-        ..Default::default()
-    };
-    InternalRaftRequest { put: Some(put), ..Default::default() }.into()
+    InternalRaftRequest { put: Some(requests::put(key, key)), ..Default::default() }.into()
 }
 
 /// Writes until the member fails. Returns the acknowledged keys with their revisions.

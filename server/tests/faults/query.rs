@@ -6,12 +6,13 @@ use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
 use quorate_proto::etcdserverpb::{
-    HashKvRequest, RangeRequest, StatusRequest, StatusResponse, WatchCreateRequest, WatchRequest,
-    WatchResponse, watch_request,
+    HashKvRequest, RangeRequest, StatusRequest, StatusResponse, WatchCreateRequest, WatchResponse,
 };
 use testbed::wait::until;
 use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
+
+use crate::common::requests::{create, range, watch_of};
 
 /// Hashing reads the whole database, which takes seconds for a large one on a loaded host.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -86,14 +87,7 @@ pub async fn members_agree(urls: &[String]) -> i64 {
 
 /// A watch of everything from revision 1 on.
 pub async fn watch(url: &str) -> tonic::Streaming<WatchResponse> {
-    let create = WatchCreateRequest {
-        key: vec![0].into(),
-        range_end: vec![0].into(),
-        start_revision: 1,
-        ..WatchCreateRequest::default()
-    };
-    let request =
-        WatchRequest { request_union: Some(watch_request::RequestUnion::CreateRequest(create)) };
+    let request = create(WatchCreateRequest { start_revision: 1, ..watch_of("\0", "\0") });
     let endpoint = Endpoint::from_shared(url.to_owned()).unwrap();
     let mut client =
         WatchClient::new(endpoint.connect().await.unwrap()).max_decoding_message_size(MESSAGE_MAX);
@@ -128,8 +122,7 @@ pub async fn get(
     serializable: bool,
     limit: Duration,
 ) -> Result<Option<String>, tonic::Status> {
-    let range =
-        RangeRequest { key: key.to_owned().into(), serializable, ..RangeRequest::default() };
+    let range = RangeRequest { serializable, ..range(key, "") };
     let answer = kv(url, limit).range(range).await?.into_inner();
     Ok(answer.kvs.first().map(|kv| String::from_utf8_lossy(&kv.value).into_owned()))
 }

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-    MemberAddRequest, MemberAddResponse, MoveLeaderRequest, PutRequest, StatusRequest,
+    MemberAddRequest, MemberAddResponse, MoveLeaderRequest, StatusRequest,
 };
 use testbed::free_url;
 use testbed::wait::until;
@@ -20,6 +19,7 @@ use tonic::{Code, Status};
 
 use super::fixture::TIMEOUT;
 use super::query;
+use crate::common::requests;
 
 /// Time limit of one attempt of a request that is retried.
 pub const ATTEMPT: Duration = Duration::from_secs(3);
@@ -33,10 +33,6 @@ pub async fn connect(url: &str) -> Channel {
 
 pub async fn member_id(url: &str) -> u64 {
     until("a status", TIMEOUT, async || query::status(url).await?.header).await.member_id
-}
-
-pub fn put_request(key: &str, value: impl Into<Bytes>) -> PutRequest {
-    PutRequest { key: key.to_owned().into(), value: value.into(), ..PutRequest::default() }
 }
 
 /// Grants a lease of `ttl` seconds, retrying through leader changes.
@@ -121,7 +117,7 @@ pub fn keep_writing(url: &str) -> JoinSet<()> {
     let mut writer = JoinSet::new();
     writer.spawn(async move {
         loop {
-            let _ = kv.put(put_request("background", "v")).await;
+            let _ = kv.put(requests::put("background", "v")).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     });

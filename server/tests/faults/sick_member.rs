@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use super::disk::Component;
 use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT};
 use super::{query, rpc};
+use crate::common::requests;
 
 const MIB: usize = 1 << 20;
 const SHORT_LOG: [&str; 3] = ["--snapshot-count=8", "--snapshot-catchup-entries=4", "--max-wals=1"];
@@ -20,7 +21,7 @@ const SENDING: &str = "sending a snapshot";
 
 async fn put(url: &str, key: &str, bytes: usize) {
     let mut kv = query::kv(url, TIMEOUT);
-    let write = async || kv.put(rpc::put_request(key, vec![b'v'; bytes])).await.ok();
+    let write = async || kv.put(requests::put(key, vec![b'v'; bytes])).await.ok();
     until("a put", READY_MAX, write).await;
 }
 

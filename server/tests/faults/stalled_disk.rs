@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_proto::etcdserverpb::PutRequest;
 use testbed::wait::until;
 
 use super::disk::Component;
 use super::fixture::{Fixture, READY_MAX, TIMEOUT};
 use super::{query, rpc};
+use crate::common::requests;
 
 const MIB: u64 = 1 << 20;
 
@@ -18,7 +18,7 @@ async fn assert_leases_work(url: &str) {
     // On a loaded host a short lease can expire before its first use.
     until("a lease to be renewed", TIMEOUT, async || {
         let lease = rpc::grant(url, 2).await;
-        kv.put(PutRequest { lease, ..rpc::put_request("leased", "v") }).await.ok()?;
+        kv.put(PutRequest { lease, ..requests::put("leased", "v") }).await.ok()?;
         rpc::renew(query::channel(url, rpc::ATTEMPT), lease).await.ok().filter(|ttl| *ttl > 0)
     })
     .await;
@@ -43,7 +43,7 @@ async fn leader_steps_down_and_recovers(component: Component) {
     // This write is too large to be synced on raft's thread. Its sync blocks a writer thread instead, so
     // heartbeats continue.
     let mut kv = query::kv(&healthy[0], rpc::ATTEMPT);
-    let _ = kv.put(rpc::put_request("large", vec![b'x'; MIB as usize])).await;
+    let _ = kv.put(requests::put("large", vec![b'x'; MIB as usize])).await;
     let writer = rpc::keep_writing(&healthy[0]);
 
     until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
@@ -85,9 +85,9 @@ async fn a_leader_with_a_hung_backend_steps_aside_and_recovers() {
 
 async fn write_mebibytes(url: &str, count: u64) {
     let mut kv = query::kv(url, Duration::from_secs(10));
-    let value = Bytes::from(vec![b'x'; MIB as usize]);
+    let value = vec![b'x'; MIB as usize];
     for _ in 0..count {
-        let write = async || kv.put(rpc::put_request("large", value.clone())).await.ok();
+        let write = async || kv.put(requests::put("large", &value)).await.ok();
         until("a large write", TIMEOUT, write).await;
     }
 }

@@ -2,37 +2,26 @@
 //!
 //! Long because it is one table: requests that differ in a single field are easier to read next to each other.
 
-use crate::wire::{Call, Wire, b, mask};
+use crate::common::requests::{always, b, delete, put, range, txn, watch_of};
+use crate::common::servers::launch_both;
+use crate::wire::{Call, Wire, mask};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
-use std::path::Path;
-use testbed::{Cluster, Version, programs, reference};
+use quorate_proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
 
 /// Requests, each with a label for the report.
 type Table = Vec<(&'static str, Call)>;
 
-fn put(key: &str, value: &str) -> pb::PutRequest {
-    pb::PutRequest { key: b(key), value: b(value), ..Default::default() }
+fn compact(revision: i64, physical: bool) -> Call {
+    Call::Compact(pb::CompactionRequest { revision, physical })
 }
 
-fn range(key: &str, range_end: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: b(key), range_end: b(range_end), ..Default::default() }
-}
-
-fn delete(key: &str, range_end: &str) -> pb::DeleteRangeRequest {
-    pb::DeleteRangeRequest { key: b(key), range_end: b(range_end), prev_kv: false }
-}
-
-fn op(request: Op) -> pb::RequestOp {
-    pb::RequestOp { request: Some(request) }
-}
-
-fn txn(compare: Vec<pb::Compare>, success: Vec<Op>, failure: Vec<Op>) -> pb::TxnRequest {
-    let ops = |list: Vec<Op>| list.into_iter().map(op).collect();
-    pb::TxnRequest { compare, success: ops(success), failure: ops(failure) }
+/// Reads `a` at a revision, inside a transaction.
+fn get_at(revision: i64) -> Op {
+    Op::RequestRange(RangeRequest { revision, ..range("a", "") })
 }
 
 fn compare(
@@ -56,25 +45,19 @@ fn writes() -> Table {
     for (key, value) in
         [("a", "1"), ("b", "2"), ("c", "3"), ("b", "22"), ("d", ""), ("aa", "x"), ("b/1", "y")]
     {
-        table.push(("put", Call::Put(put(key, value))));
+        table.push(("put", Call::put(key, value)));
     }
-    table.push(("put prev", Call::Put(pb::PutRequest { prev_kv: true, ..put("a", "11") })));
-    table.push((
-        "put prev of nothing",
-        Call::Put(pb::PutRequest { prev_kv: true, ..put("new", "n") }),
-    ));
-    table.push((
-        "put ignore value",
-        Call::Put(pb::PutRequest { ignore_value: true, ..put("a", "") }),
-    ));
-    table.push(("delete", Call::Delete(delete("c", ""))));
-    table.push(("delete nothing", Call::Delete(delete("nothing", ""))));
-    table.push(("put again", Call::Put(put("c", "33"))));
-    table.push((
-        "delete prev",
-        Call::Delete(pb::DeleteRangeRequest { prev_kv: true, ..delete("aa", "ab") }),
-    ));
-    table.push(("delete empty range", Call::Delete(delete("z", "a"))));
+    let delete_prev = pb::DeleteRangeRequest { prev_kv: true, ..delete("aa", "ab") };
+    table.extend([
+        ("put prev", Call::Put(PutRequest { prev_kv: true, ..put("a", "11") })),
+        ("put prev of nothing", Call::Put(PutRequest { prev_kv: true, ..put("new", "n") })),
+        ("put ignore value", Call::Put(PutRequest { ignore_value: true, ..put("a", "") })),
+        ("delete", Call::Delete(delete("c", ""))),
+        ("delete nothing", Call::Delete(delete("nothing", ""))),
+        ("put again", Call::put("c", "33")),
+        ("delete prev", Call::Delete(delete_prev)),
+        ("delete empty range", Call::Delete(delete("z", "a"))),
+    ]);
     table
 }
 
@@ -82,55 +65,42 @@ fn write_errors() -> Table {
     let big = "x".repeat(1_600_000);
     let bigger = "x".repeat(2_200_000);
     vec![
-        ("put no key", Call::Put(put("", "v"))),
+        ("put no key", Call::put("", "v")),
         (
             "put ignore value with value",
-            Call::Put(pb::PutRequest { ignore_value: true, ..put("a", "v") }),
+            Call::Put(PutRequest { ignore_value: true, ..put("a", "v") }),
         ),
         (
             "put ignore value missing",
-            Call::Put(pb::PutRequest { ignore_value: true, ..put("missing", "") }),
+            Call::Put(PutRequest { ignore_value: true, ..put("missing", "") }),
         ),
         (
             "put ignore lease missing",
-            Call::Put(pb::PutRequest { ignore_lease: true, ..put("missing", "v") }),
+            Call::Put(PutRequest { ignore_lease: true, ..put("missing", "v") }),
         ),
         (
             "put ignore lease with lease",
-            Call::Put(pb::PutRequest { ignore_lease: true, lease: 5, ..put("a", "v") }),
+            Call::Put(PutRequest { ignore_lease: true, lease: 5, ..put("a", "v") }),
         ),
-        ("put unknown lease", Call::Put(pb::PutRequest { lease: 12345, ..put("a", "v") })),
+        ("put unknown lease", Call::Put(PutRequest { lease: 12345, ..put("a", "v") })),
         (
             "put ignore and unknown lease",
-            Call::Put(pb::PutRequest { ignore_value: true, lease: 9, ..put("missing", "") }),
+            Call::Put(PutRequest { ignore_value: true, lease: 9, ..put("missing", "") }),
         ),
-        ("put too large", Call::Put(put("a", &big))),
-        ("put larger than grpc takes", Call::Put(put("a", &bigger))),
+        ("put too large", Call::Put(put("a", big))),
+        ("put larger than grpc takes", Call::Put(put("a", bigger))),
         ("delete no key", Call::Delete(delete("", ""))),
         ("delete no key with end", Call::Delete(delete("", "z"))),
         ("range no key", Call::Range(range("", ""))),
-        ("range unknown order", Call::Range(pb::RangeRequest { sort_order: 9, ..range("a", "z") })),
-        (
-            "range unknown target",
-            Call::Range(pb::RangeRequest { sort_target: 9, ..range("a", "z") }),
-        ),
-        ("range future", Call::Range(pb::RangeRequest { revision: 10_000, ..range("a", "z") })),
+        ("range unknown order", Call::Range(RangeRequest { sort_order: 9, ..range("a", "z") })),
+        ("range unknown target", Call::Range(RangeRequest { sort_target: 9, ..range("a", "z") })),
+        ("range future", Call::Range(RangeRequest { revision: 10_000, ..range("a", "z") })),
         (
             "range future serializable",
-            Call::Range(pb::RangeRequest {
-                revision: 10_000,
-                serializable: true,
-                ..range("a", "")
-            }),
+            Call::Range(RangeRequest { revision: 10_000, serializable: true, ..range("a", "") }),
         ),
-        (
-            "compact future",
-            Call::Compact(pb::CompactionRequest { revision: 10_000, physical: false }),
-        ),
-        (
-            "compact negative",
-            Call::Compact(pb::CompactionRequest { revision: -5, physical: false }),
-        ),
+        ("compact future", compact(10_000, false)),
+        ("compact negative", compact(-5, false)),
     ]
 }
 
@@ -148,24 +118,16 @@ fn ranges() -> Table {
         ("b", "b"),
     ];
     for (key, end) in intervals {
-        table.push(("range", Call::Range(range(key, end))));
-        table.push((
-            "range keys only",
-            Call::Range(pb::RangeRequest { keys_only: true, ..range(key, end) }),
-        ));
-        table.push((
-            "range count only",
-            Call::Range(pb::RangeRequest { count_only: true, ..range(key, end) }),
-        ));
-        table.push((
-            "range serializable",
-            Call::Range(pb::RangeRequest { serializable: true, ..range(key, end) }),
-        ));
-        table.push(("range limit", Call::Range(pb::RangeRequest { limit: 2, ..range(key, end) })));
-        table.push((
-            "range negative limit",
-            Call::Range(pb::RangeRequest { limit: -1, ..range(key, end) }),
-        ));
+        for (name, request) in [
+            ("range", range(key, end)),
+            ("range keys only", RangeRequest { keys_only: true, ..range(key, end) }),
+            ("range count only", RangeRequest { count_only: true, ..range(key, end) }),
+            ("range serializable", RangeRequest { serializable: true, ..range(key, end) }),
+            ("range limit", RangeRequest { limit: 2, ..range(key, end) }),
+            ("range negative limit", RangeRequest { limit: -1, ..range(key, end) }),
+        ] {
+            table.push((name, Call::Range(request)));
+        }
     }
     for order in [SortOrder::None, SortOrder::Ascend, SortOrder::Descend] {
         for target in [
@@ -176,56 +138,51 @@ fn ranges() -> Table {
             SortTarget::Value,
         ] {
             for limit in [0, 3] {
-                let sorted = pb::RangeRequest {
+                let sorted = RangeRequest {
                     sort_order: order as i32,
                     sort_target: target as i32,
                     limit,
                     ..range("a", "\0")
                 };
-                let keys = pb::RangeRequest { keys_only: true, ..sorted.clone() };
+                let keys = RangeRequest { keys_only: true, ..sorted.clone() };
                 table.push(("range sorted", Call::Range(sorted)));
                 table.push(("range sorted keys", Call::Range(keys)));
             }
         }
     }
     for revision in [1, 2, 3, 5, 8, 12, -1] {
-        table.push(("range at", Call::Range(pb::RangeRequest { revision, ..range("a", "\0") })));
+        table.push(("range at", Call::Range(RangeRequest { revision, ..range("a", "\0") })));
         table.push((
             "count at",
-            Call::Range(pb::RangeRequest { revision, count_only: true, ..range("a", "\0") }),
+            Call::Range(RangeRequest { revision, count_only: true, ..range("a", "\0") }),
         ));
     }
     for (min_mod, max_mod, min_create, max_create) in
         [(3, 0, 0, 0), (0, 5, 0, 0), (0, 0, 4, 0), (0, 0, 0, 4), (3, 9, 2, 8), (9, 3, 0, 0)]
     {
-        let filtered = pb::RangeRequest {
+        let filtered = RangeRequest {
             min_mod_revision: min_mod,
             max_mod_revision: max_mod,
             min_create_revision: min_create,
             max_create_revision: max_create,
             ..range("a", "\0")
         };
-        let limited = pb::RangeRequest { limit: 1, ..filtered.clone() };
+        let limited = RangeRequest { limit: 1, ..filtered.clone() };
         table.push(("range filtered", Call::Range(filtered.clone())));
         table.push(("range filtered limited", Call::Range(limited)));
         table.push(("stream filtered", Call::RangeStream(filtered)));
     }
-    table.push(("stream", Call::RangeStream(range("a", "\0"))));
-    table.push((
-        "stream limit",
-        Call::RangeStream(pb::RangeRequest { limit: 2, ..range("a", "\0") }),
-    ));
-    table.push((
-        "stream count",
-        Call::RangeStream(pb::RangeRequest { count_only: true, ..range("a", "\0") }),
-    ));
-    table.push(("stream one", Call::RangeStream(range("a", ""))));
     let descending = SortOrder::Descend as i32;
-    table.push((
-        "stream sorted",
-        Call::RangeStream(pb::RangeRequest { sort_order: descending, ..range("a", "\0") }),
-    ));
-    table.push(("stream no key", Call::RangeStream(range("", ""))));
+    for (name, request) in [
+        ("stream", range("a", "\0")),
+        ("stream limit", RangeRequest { limit: 2, ..range("a", "\0") }),
+        ("stream count", RangeRequest { count_only: true, ..range("a", "\0") }),
+        ("stream one", range("a", "")),
+        ("stream sorted", RangeRequest { sort_order: descending, ..range("a", "\0") }),
+        ("stream no key", range("", "")),
+    ] {
+        table.push((name, Call::RangeStream(request)));
+    }
     table
 }
 
@@ -235,6 +192,7 @@ fn txns() -> Table {
     let set = |key: &str, value: &str| Op::RequestPut(put(key, value));
     let del = |key: &str, end: &str| Op::RequestDeleteRange(delete(key, end));
     let nest = |txn: pb::TxnRequest| Op::RequestTxn(txn);
+    let a_or_b = |condition: pb::Compare| txn(vec![condition], vec![get("a")], vec![get("b")]);
     let mut table: Table = Vec::new();
     for result in [Equal, NotEqual, Greater, Less] {
         for (target, value) in [
@@ -247,8 +205,7 @@ fn txns() -> Table {
         ] {
             for key in ["b", "missing"] {
                 let condition = compare(key, target, result, value.clone());
-                let request = txn(vec![condition], vec![get("a")], vec![get("b")]);
-                table.push(("txn compare", Call::Txn(request)));
+                table.push(("txn compare", Call::Txn(a_or_b(condition))));
             }
         }
     }
@@ -257,8 +214,7 @@ fn txns() -> Table {
         for key in ["b", "missing"] {
             let known = compare(key, CompareTarget::Version, Equal, TargetUnion::Version(77));
             let condition = pb::Compare { target, result, ..known };
-            let request = txn(vec![condition], vec![get("a")], vec![get("b")]);
-            table.push(("txn compare of a newer client", Call::Txn(request)));
+            table.push(("txn compare of a newer client", Call::Txn(a_or_b(condition))));
         }
     }
     let over_range = |end: &str, version: i64| pb::Compare {
@@ -266,165 +222,59 @@ fn txns() -> Table {
         ..compare("a", CompareTarget::Version, Greater, TargetUnion::Version(version))
     };
     let exists = compare("a", CompareTarget::Version, Greater, TargetUnion::Version(0));
-    let then = vec![exists.clone()];
+    let if_exists = |ops: Vec<Op>| txn(vec![exists.clone()], ops, vec![]);
+    let is_absent =
+        |key: &str| compare(key, CompareTarget::Version, Equal, TargetUnion::Version(0));
+    let sets = |prefix: &str, n: usize| -> Vec<Op> {
+        (0..n).map(|i| set(&format!("{prefix}{i}"), "v")).collect()
+    };
+    let numbered = |n: usize| always((0..n).map(|i| set(&format!("m{i:03}"), "v")).collect());
+    let inner = txn(vec![exists.clone()], vec![set("n1", "1"), get("n1")], vec![set("n2", "2")]);
+    let unknown_lease = Op::RequestPut(PutRequest { lease: 77, ..put("no", "no") });
+    let no_value = Op::RequestPut(PutRequest { ignore_value: true, ..put("missing", "") });
+    let put_prev = Op::RequestPut(PutRequest { prev_kv: true, ..put("a", "p") });
+    let delete_prev = pb::DeleteRangeRequest { prev_kv: true, ..delete("t", "u") };
     for (name, request) in [
-        ("txn empty", txn(vec![], vec![], vec![])),
-        ("txn range compare", txn(vec![over_range("\0", 0)], vec![get("a")], vec![get("b")])),
-        ("txn range compare fails", txn(vec![over_range("\0", 1)], vec![get("a")], vec![get("b")])),
-        (
-            "txn range compare empty",
-            txn(
-                vec![pb::Compare { key: b("x"), ..over_range("y", 0) }],
-                vec![get("a")],
-                vec![get("b")],
-            ),
-        ),
-        (
-            "txn put",
-            txn(then.clone(), vec![set("t1", "1"), get("t1"), set("t2", "2"), get("t2")], vec![]),
-        ),
-        (
-            "txn delete and range",
-            txn(then.clone(), vec![del("t1", ""), get("t1"), set("t3", "3")], vec![]),
-        ),
-        ("txn delete nothing", txn(then.clone(), vec![del("nothing", "")], vec![])),
-        (
-            "txn failed branch",
-            txn(
-                vec![compare("a", CompareTarget::Version, Equal, TargetUnion::Version(0))],
-                vec![set("n", "n")],
-                vec![set("f", "f")],
-            ),
-        ),
-        (
-            "txn nested",
-            txn(
-                then.clone(),
-                vec![
-                    nest(txn(then.clone(), vec![set("n1", "1"), get("n1")], vec![set("n2", "2")])),
-                    set("n3", "3"),
-                ],
-                vec![],
-            ),
-        ),
-        (
-            "txn nested read only",
-            txn(then.clone(), vec![nest(txn(vec![], vec![get("a")], vec![]))], vec![]),
-        ),
-        ("txn read only", txn(then.clone(), vec![get("a"), get("b")], vec![])),
-        (
-            "txn range future",
-            txn(
-                then.clone(),
-                vec![Op::RequestRange(pb::RangeRequest { revision: 9999, ..range("a", "") })],
-                vec![],
-            ),
-        ),
-        (
-            "txn put and range future",
-            txn(
-                then.clone(),
-                vec![
-                    set("no", "no"),
-                    Op::RequestRange(pb::RangeRequest { revision: 9999, ..range("a", "") }),
-                ],
-                vec![],
-            ),
-        ),
-        (
-            "txn put unknown lease",
-            txn(
-                then.clone(),
-                vec![
-                    set("ok", "1"),
-                    Op::RequestPut(pb::PutRequest { lease: 77, ..put("no", "no") }),
-                ],
-                vec![],
-            ),
-        ),
-        (
-            "txn put ignore value missing",
-            txn(
-                then.clone(),
-                vec![Op::RequestPut(pb::PutRequest { ignore_value: true, ..put("missing", "") })],
-                vec![],
-            ),
-        ),
-        (
-            "txn put prev",
-            txn(
-                then.clone(),
-                vec![Op::RequestPut(pb::PutRequest { prev_kv: true, ..put("a", "p") })],
-                vec![],
-            ),
-        ),
-        (
-            "txn delete prev",
-            txn(
-                then.clone(),
-                vec![Op::RequestDeleteRange(pb::DeleteRangeRequest {
-                    prev_kv: true,
-                    ..delete("t", "u")
-                })],
-                vec![],
-            ),
-        ),
-        ("txn empty key", txn(vec![], vec![set("", "x")], vec![])),
-        (
-            "txn compare empty key",
-            txn(
-                vec![compare("", CompareTarget::Version, Equal, TargetUnion::Version(0))],
-                vec![],
-                vec![],
-            ),
-        ),
-        ("txn duplicate put", txn(vec![], vec![set("d", "1"), set("d", "2")], vec![])),
-        ("txn put in deleted range", txn(vec![], vec![set("d5", "1"), del("d", "e")], vec![])),
-        ("txn put after open delete", txn(vec![], vec![del("d", "\0"), set("e", "1")], vec![])),
+        ("txn empty", always(vec![])),
+        ("txn range compare", a_or_b(over_range("\0", 0))),
+        ("txn range compare fails", a_or_b(over_range("\0", 1))),
+        ("txn range compare empty", a_or_b(pb::Compare { key: b("x"), ..over_range("y", 0) })),
+        ("txn put", if_exists(vec![set("t1", "1"), get("t1"), set("t2", "2"), get("t2")])),
+        ("txn delete and range", if_exists(vec![del("t1", ""), get("t1"), set("t3", "3")])),
+        ("txn delete nothing", if_exists(vec![del("nothing", "")])),
+        ("txn failed branch", txn(vec![is_absent("a")], vec![set("n", "n")], vec![set("f", "f")])),
+        ("txn nested", if_exists(vec![nest(inner), set("n3", "3")])),
+        ("txn nested read only", if_exists(vec![nest(always(vec![get("a")]))])),
+        ("txn read only", if_exists(vec![get("a"), get("b")])),
+        ("txn range future", if_exists(vec![get_at(9999)])),
+        ("txn put and range future", if_exists(vec![set("no", "no"), get_at(9999)])),
+        ("txn put unknown lease", if_exists(vec![set("ok", "1"), unknown_lease])),
+        ("txn put ignore value missing", if_exists(vec![no_value])),
+        ("txn put prev", if_exists(vec![put_prev])),
+        ("txn delete prev", if_exists(vec![Op::RequestDeleteRange(delete_prev)])),
+        ("txn empty key", always(vec![set("", "x")])),
+        ("txn compare empty key", txn(vec![is_absent("")], vec![], vec![])),
+        ("txn duplicate put", always(vec![set("d", "1"), set("d", "2")])),
+        ("txn put in deleted range", always(vec![set("d5", "1"), del("d", "e")])),
+        ("txn put after open delete", always(vec![del("d", "\0"), set("e", "1")])),
         (
             "txn put before open delete",
-            txn(vec![], vec![set("e", "2"), set("f", "3"), del("f", "\0"), get("f")], vec![]),
+            always(vec![set("e", "2"), set("f", "3"), del("f", "\0"), get("f")]),
         ),
-        (
-            "txn put and delete again",
-            txn(vec![], vec![set("f", "4"), del("d", "\0"), set("g", "5")], vec![]),
-        ),
-        ("txn delete twice", txn(vec![], vec![del("t", "u"), del("t2", "")], vec![])),
+        ("txn put and delete again", always(vec![set("f", "4"), del("d", "\0"), set("g", "5")])),
+        ("txn delete twice", always(vec![del("t", "u"), del("t2", "")])),
         ("txn same key in both branches", txn(vec![], vec![set("s", "1")], vec![set("s", "2")])),
-        (
-            "txn nested duplicate",
-            txn(
-                vec![],
-                vec![set("d", "1"), nest(txn(vec![], vec![set("d", "2")], vec![]))],
-                vec![],
-            ),
-        ),
+        ("txn nested duplicate", always(vec![set("d", "1"), nest(always(vec![set("d", "2")]))])),
         (
             "txn nested both branches",
-            txn(vec![], vec![nest(txn(vec![], vec![set("s", "1")], vec![set("s", "2")]))], vec![]),
+            always(vec![nest(txn(vec![], vec![set("s", "1")], vec![set("s", "2")]))]),
         ),
-        (
-            "txn 128 ops",
-            txn(vec![], (0..128).map(|i| set(&format!("m{i:03}"), "v")).collect(), vec![]),
-        ),
-        (
-            "txn 129 ops",
-            txn(vec![], (0..129).map(|i| set(&format!("m{i:03}"), "v")).collect(), vec![]),
-        ),
+        ("txn 128 ops", numbered(128)),
+        ("txn 129 ops", numbered(129)),
         ("txn 129 compares", txn(vec![exists.clone(); 129], vec![], vec![])),
         (
             "txn nested too many",
-            txn(
-                vec![],
-                std::iter::once(nest(txn(
-                    vec![],
-                    (0..70).map(|i| set(&format!("o{i}"), "v")).collect(),
-                    vec![],
-                )))
-                .chain((0..63).map(|i| set(&format!("p{i}"), "v")))
-                .collect(),
-                vec![],
-            ),
+            always([vec![nest(always(sets("o", 70)))], sets("p", 63)].concat()),
         ),
     ] {
         table.push((name, Call::Txn(request)));
@@ -438,7 +288,7 @@ fn txns() -> Table {
 fn leases() -> Table {
     let grant = |id: i64, ttl: i64| Call::Grant(pb::LeaseGrantRequest { ttl, id });
     let ttl = |id: i64, keys: bool| Call::TimeToLive(pb::LeaseTimeToLiveRequest { id, keys });
-    let attached = |key: &str, lease: i64| Call::Put(pb::PutRequest { lease, ..put(key, "v") });
+    let attached = |key: &str, lease: i64| Call::Put(PutRequest { lease, ..put(key, "v") });
     vec![
         ("grant", grant(7, 1000)),
         ("grant again", grant(7, 1000)),
@@ -456,15 +306,12 @@ fn leases() -> Table {
         ("ttl after move", ttl(12, true)),
         ("detach", attached("l1", 0)),
         ("ttl after detach", ttl(7, true)),
-        (
-            "ignore lease keeps it",
-            Call::Put(pb::PutRequest { ignore_lease: true, ..put("l2", "new") }),
-        ),
+        ("ignore lease keeps it", Call::Put(PutRequest { ignore_lease: true, ..put("l2", "new") })),
         ("ttl after ignore", ttl(12, true)),
         ("get leased", Call::Range(range("l2", ""))),
         (
             "get leased keys only",
-            Call::Range(pb::RangeRequest { keys_only: true, ..range("l1", "l3") }),
+            Call::Range(RangeRequest { keys_only: true, ..range("l1", "l3") }),
         ),
         ("keep alive", Call::KeepAlive(7)),
         ("keep alive unknown", Call::KeepAlive(999)),
@@ -479,13 +326,8 @@ fn leases() -> Table {
     ]
 }
 
-fn watch_create(key: &str, end: &str, start: i64) -> pb::WatchCreateRequest {
-    pb::WatchCreateRequest {
-        key: b(key),
-        range_end: b(end),
-        start_revision: start,
-        ..Default::default()
-    }
+fn watch_create(key: &str, end: &str, start: i64) -> WatchCreateRequest {
+    WatchCreateRequest { start_revision: start, ..watch_of(key, end) }
 }
 
 fn watch(requests: Vec<RequestUnion>, n: usize) -> Call {
@@ -498,68 +340,26 @@ fn watches() -> Table {
     let create = |key: &str, end: &str, start: i64| CreateRequest(watch_create(key, end, start));
     let cancel = |watch_id| CancelRequest(pb::WatchCancelRequest { watch_id });
     let progress = || ProgressRequest(pb::WatchProgressRequest {});
+    let history = |request: WatchCreateRequest| watch(vec![CreateRequest(request)], 2);
+    let with_id =
+        |key: &str| CreateRequest(WatchCreateRequest { watch_id: 42, ..watch_of(key, "") });
     vec![
         ("watch from now", watch(vec![create("w", "", 0)], 1)),
         ("watch history", watch(vec![create("b", "", 1)], 2)),
         ("watch history range", watch(vec![create("a", "c", 2)], 2)),
         ("watch everything", watch(vec![create("\0", "\0", 2)], 2)),
         ("watch no key", watch(vec![create("", "\0", 2)], 2)),
-        (
-            "watch prev",
-            watch(
-                vec![CreateRequest(pb::WatchCreateRequest {
-                    prev_kv: true,
-                    ..watch_create("a", "d", 2)
-                })],
-                2,
-            ),
-        ),
+        ("watch prev", history(WatchCreateRequest { prev_kv: true, ..watch_create("a", "d", 2) })),
         (
             "watch no puts",
-            watch(
-                vec![CreateRequest(pb::WatchCreateRequest {
-                    filters: vec![0],
-                    ..watch_create("a", "d", 2)
-                })],
-                2,
-            ),
+            history(WatchCreateRequest { filters: vec![0], ..watch_create("a", "d", 2) }),
         ),
         (
             "watch no deletes",
-            watch(
-                vec![CreateRequest(pb::WatchCreateRequest {
-                    filters: vec![1],
-                    ..watch_create("a", "d", 2)
-                })],
-                2,
-            ),
+            history(WatchCreateRequest { filters: vec![1], ..watch_create("a", "d", 2) }),
         ),
-        (
-            "watch own id",
-            watch(
-                vec![CreateRequest(pb::WatchCreateRequest {
-                    watch_id: 42,
-                    ..watch_create("b", "", 2)
-                })],
-                2,
-            ),
-        ),
-        (
-            "watch same id twice",
-            watch(
-                vec![
-                    CreateRequest(pb::WatchCreateRequest {
-                        watch_id: 42,
-                        ..watch_create("q", "", 0)
-                    }),
-                    CreateRequest(pb::WatchCreateRequest {
-                        watch_id: 42,
-                        ..watch_create("r", "", 0)
-                    }),
-                ],
-                2,
-            ),
-        ),
+        ("watch own id", history(WatchCreateRequest { watch_id: 42, ..watch_create("b", "", 2) })),
+        ("watch same id twice", watch(vec![with_id("q"), with_id("r")], 2)),
         ("watch empty range", watch(vec![create("b", "a", 0)], 1)),
         ("watch range of nothing", watch(vec![create("b", "b", 0)], 1)),
         ("watch negative start", watch(vec![create("b", "", -1)], 1)),
@@ -572,8 +372,7 @@ fn watches() -> Table {
 }
 
 fn compactions() -> Table {
-    let compact = |revision, physical| Call::Compact(pb::CompactionRequest { revision, physical });
-    let mut table: Table = vec![
+    vec![
         ("hash", Call::HashKv(0)),
         ("hash at", Call::HashKv(5)),
         ("hash before all", Call::HashKv(-1)),
@@ -585,42 +384,27 @@ fn compactions() -> Table {
         ("hash before all after", Call::HashKv(-3)),
         ("compact again", compact(6, false)),
         ("compact below", compact(3, false)),
-        ("range below", Call::Range(pb::RangeRequest { revision: 5, ..range("a", "\0") })),
-        ("range at compact", Call::Range(pb::RangeRequest { revision: 6, ..range("a", "\0") })),
-        (
-            "txn below",
-            Call::Txn(txn(
-                vec![],
-                vec![Op::RequestRange(pb::RangeRequest { revision: 3, ..range("a", "") })],
-                vec![],
-            )),
-        ),
-        (
-            "txn put below",
-            Call::Txn(txn(
-                vec![],
-                vec![
-                    Op::RequestPut(put("no", "no")),
-                    Op::RequestRange(pb::RangeRequest { revision: 3, ..range("a", "") }),
-                ],
-                vec![],
-            )),
-        ),
-        ("stream below", Call::RangeStream(pb::RangeRequest { revision: 3, ..range("a", "\0") })),
+        ("range below", Call::Range(RangeRequest { revision: 5, ..range("a", "\0") })),
+        ("range at compact", Call::Range(RangeRequest { revision: 6, ..range("a", "\0") })),
+        ("txn below", Call::Txn(always(vec![get_at(3)]))),
+        ("txn put below", Call::Txn(always(vec![Op::RequestPut(put("no", "no")), get_at(3)]))),
+        ("stream below", Call::RangeStream(RangeRequest { revision: 3, ..range("a", "\0") })),
         ("watch compacted", watch(vec![RequestUnion::CreateRequest(watch_create("a", "", 2))], 2)),
         ("compact on", compact(14, true)),
         ("hash after second", Call::HashKv(0)),
         ("hash at second", Call::HashKv(14)),
         ("hash above second", Call::HashKv(15)),
-    ];
-    table.push(("range after", Call::Range(range("\0", "\0"))));
-    table
+        ("range after", Call::Range(range("\0", "\0"))),
+    ]
 }
 
 fn clusters() -> Table {
     let add = |url: &str, is_learner: bool| {
         let peer_ur_ls = if url.is_empty() { vec![] } else { vec![url.to_owned()] };
         Call::MemberAdd(pb::MemberAddRequest { peer_ur_ls, is_learner })
+    };
+    let update = |url: &str| {
+        Call::MemberUpdate(pb::MemberUpdateRequest { id: 99, peer_ur_ls: vec![url.to_owned()] })
     };
     let alarm = |action, alarm| Call::Alarm(pb::AlarmRequest { action, member_id: 77, alarm });
     let downgrade = |action, version: &str| {
@@ -631,17 +415,8 @@ fn clusters() -> Table {
         ("add no url", add("", false)),
         ("add url with path", add("http://127.0.0.1:1/x", true)),
         ("remove unknown", Call::MemberRemove(99)),
-        (
-            "update unknown",
-            Call::MemberUpdate(pb::MemberUpdateRequest {
-                id: 99,
-                peer_ur_ls: vec!["http://127.0.0.1:9".into()],
-            }),
-        ),
-        (
-            "update bad url",
-            Call::MemberUpdate(pb::MemberUpdateRequest { id: 99, peer_ur_ls: vec!["x".into()] }),
-        ),
+        ("update unknown", update("http://127.0.0.1:9")),
+        ("update bad url", update("x")),
         ("promote unknown", Call::MemberPromote(99)),
         ("move leader unknown", Call::MoveLeader(99)),
         ("alarm get", alarm(0, 0)),
@@ -649,20 +424,17 @@ fn clusters() -> Table {
         ("alarm activate", alarm(1, 1)),
         ("alarm get one", alarm(0, 1)),
         ("alarm get other", alarm(0, 2)),
-        ("put under nospace", Call::Put(put("a", "v"))),
+        ("put under nospace", Call::put("a", "v")),
         ("grant under nospace", Call::Grant(pb::LeaseGrantRequest { ttl: 10, id: 55 })),
-        (
-            "txn put under nospace",
-            Call::Txn(txn(vec![], vec![Op::RequestPut(put("a", "v"))], vec![])),
-        ),
+        ("txn put under nospace", Call::Txn(always(vec![Op::RequestPut(put("a", "v"))]))),
         (
             "txn delete under nospace",
-            Call::Txn(txn(vec![], vec![Op::RequestDeleteRange(delete("nothing", ""))], vec![])),
+            Call::Txn(always(vec![Op::RequestDeleteRange(delete("nothing", ""))])),
         ),
         ("delete under nospace", Call::Delete(delete("nothing", ""))),
         ("alarm deactivate", alarm(2, 1)),
         ("alarm deactivate again", alarm(2, 1)),
-        ("put after", Call::Put(put("a", "v"))),
+        ("put after", Call::put("a", "v")),
         ("downgrade bad text", downgrade(0, "x")),
         ("downgrade far", downgrade(0, "3.4.0")),
         ("downgrade enable far", downgrade(1, "3.1")),
@@ -684,16 +456,11 @@ async fn differences(ours: &Wire, theirs: &Wire, table: Table) -> (usize, Vec<St
     (n, found)
 }
 
-fn start(program: &Path, dir: &Path) -> Cluster {
-    Cluster::launch(program, dir, 1, &[])
-}
-
 /// More than 200 requests of all kinds get the same responses from Quorate and from etcd 3.7.4.
 #[tokio::test]
 async fn responses_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let ours = start(programs::server(), &dir.path().join("quorate"));
-    let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
+    let [ours, theirs] = launch_both(dir.path(), 1, &[]);
     let our_wire = Wire::connect(&ours.client_urls()[0]).await;
     let their_wire = Wire::connect(&theirs.client_urls()[0]).await;
     let (mut n, mut found) = (0, Vec::new());

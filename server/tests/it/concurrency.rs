@@ -1,26 +1,24 @@
 //! Locks and elections: every RPC compared with etcd 3.7.4, cancellation of blocking requests, and leader failure.
 
-use crate::wire::{Wire, b, mask};
+use crate::common::requests::b;
+use crate::common::servers::{launch_both, ours};
+use crate::wire::{Wire, mask};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::v3electionpb as epb;
 use quorate_proto::v3electionpb::election_client::ElectionClient;
 use quorate_proto::v3lockpb as lpb;
 use quorate_proto::v3lockpb::lock_client::LockClient;
 use std::fmt::Debug;
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use testbed::wait::{Polling, require, until};
-use testbed::{Cluster, Version, programs, reference};
+use testbed::{Cluster, Version, reference};
+use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 /// Timeout for any single step on a loaded host.
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-fn ours(dir: &Path, members: usize) -> Cluster {
-    Cluster::launch(programs::server(), dir, members, &[])
-}
 
 /// Clients of the services on one channel.
 #[derive(Clone)]
@@ -41,6 +39,12 @@ impl Client {
 
     fn election(&self) -> ElectionClient<Channel> {
         ElectionClient::new(self.channel.clone())
+    }
+
+    /// Requests the lock `l` in the background.
+    fn start_lock(&self, lease: i64) -> JoinHandle<Result<Response<lpb::LockResponse>, Status>> {
+        let mut client = self.lock();
+        tokio::spawn(async move { client.lock(lpb::LockRequest { name: b("l"), lease }).await })
     }
 
     async fn grant(&self, id: i64, ttl: i64) {
@@ -120,9 +124,7 @@ async fn answers(client: &Client) -> Vec<String> {
 #[tokio::test]
 async fn responses_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = ours(&dir.path().join("quorate"), 1);
-    let etcd =
-        Cluster::launch(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1, &[]);
+    let [quorate, etcd] = launch_both(dir.path(), 1, &[]);
     let our = answers(&Client::open(&quorate.client_urls()[0]).await).await;
     let their = answers(&Client::open(&etcd.client_urls()[0]).await).await;
     assert!(our.len() > 20);
@@ -136,7 +138,7 @@ async fn responses_match_etcd() {
 #[tokio::test]
 async fn lease_zero_grants_a_sixty_second_lease() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = ours(dir.path(), 1);
+    let cluster = ours(dir.path(), 1, &[]);
     let client = Client::open(&cluster.client_urls()[0]).await;
     let locked = client.lock().lock(lpb::LockRequest { name: b("n"), lease: 0 }).await.unwrap();
     let key = String::from_utf8(locked.into_inner().key.to_vec()).unwrap();
@@ -150,19 +152,15 @@ async fn lease_zero_grants_a_sixty_second_lease() {
 #[tokio::test]
 async fn a_cancelled_wait_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = ours(dir.path(), 1);
+    let cluster = ours(dir.path(), 1, &[]);
     let client = Client::open(&cluster.client_urls()[0]).await;
     for id in 1..=3 {
         client.grant(id, 500).await;
     }
-    let lock = |lease| {
-        let mut client = client.lock();
-        tokio::spawn(async move { client.lock(lpb::LockRequest { name: b("l"), lease }).await })
-    };
-    lock(1).await.unwrap().unwrap();
-    let second = lock(2);
+    client.start_lock(1).await.unwrap().unwrap();
+    let second = client.start_lock(2);
     client.wait_keys(&["l/1", "l/2"]).await;
-    let third = lock(3);
+    let third = client.start_lock(3);
     client.wait_keys(&["l/1", "l/2", "l/3"]).await;
     second.abort();
     client.wait_keys(&["l/1", "l/3"]).await;
@@ -187,16 +185,12 @@ async fn a_cancelled_wait_leaves_nothing() {
 #[tokio::test]
 async fn an_expired_waiter_gets_an_error() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = ours(dir.path(), 1);
+    let cluster = ours(dir.path(), 1, &[]);
     let client = Client::open(&cluster.client_urls()[0]).await;
     client.grant(1, 500).await;
     client.grant(2, 500).await;
-    let lock = |lease| {
-        let mut client = client.lock();
-        tokio::spawn(async move { client.lock(lpb::LockRequest { name: b("l"), lease }).await })
-    };
-    lock(1).await.unwrap().unwrap();
-    let second = lock(2);
+    client.start_lock(1).await.unwrap().unwrap();
+    let second = client.start_lock(2);
     client.wait_keys(&["l/1", "l/2"]).await;
     client.wire.lease().lease_revoke(pb::LeaseRevokeRequest { id: 2 }).await.unwrap();
     client.lock().unlock(lpb::UnlockRequest { key: b("l/1") }).await.unwrap();
@@ -208,9 +202,7 @@ async fn an_expired_waiter_gets_an_error() {
 #[tokio::test]
 async fn observers_follow_leaders() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = ours(&dir.path().join("quorate"), 1);
-    let etcd =
-        Cluster::launch(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1, &[]);
+    let [quorate, etcd] = launch_both(dir.path(), 1, &[]);
     let our = observed(&Client::open(&quorate.client_urls()[0]).await).await;
     let their = observed(&Client::open(&etcd.client_urls()[0]).await).await;
     assert_eq!(our, their);
@@ -252,7 +244,7 @@ async fn next(stream: &mut tonic::Streaming<epb::LeaderResponse>) -> String {
 #[tokio::test]
 async fn waiters_outlive_the_leader() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = ours(dir.path(), 3);
+    let mut cluster = ours(dir.path(), 3, &[]);
     let mut leading = None;
     for (n, url) in cluster.client_urls().iter().enumerate() {
         let wire = Wire::connect(url).await;
@@ -266,12 +258,8 @@ async fn waiters_outlive_the_leader() {
     let client = Client::open(&url).await;
     client.grant(1, 500).await;
     client.grant(2, 500).await;
-    let lock = |lease| {
-        let mut client = client.lock();
-        tokio::spawn(async move { client.lock(lpb::LockRequest { name: b("l"), lease }).await })
-    };
-    lock(1).await.unwrap().unwrap();
-    let waiter = lock(2);
+    client.start_lock(1).await.unwrap().unwrap();
+    let waiter = client.start_lock(2);
     client.wait_keys(&["l/1", "l/2"]).await;
     cluster.members[leading].process.kill().unwrap();
     let unlock = async || client.lock().unlock(lpb::UnlockRequest { key: b("l/1") }).await;
@@ -280,21 +268,23 @@ async fn waiters_outlive_the_leader() {
     assert_eq!(owned.into_inner().key, "l/2");
 }
 
+fn requiring_a_leader<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    request
+}
+
 /// A stream that requires a leader ends with etcd's error after three election timeouts without one. A unary request that
 /// requires one fails immediately.
 #[tokio::test]
 async fn streams_that_require_a_leader_fail_without_one() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = ours(dir.path(), 3);
+    let mut cluster = ours(dir.path(), 3, &[]);
     let url = cluster.client_urls()[0].clone();
     let wire = Wire::connect(&url).await;
-    let requests = tokio_stream::pending::<pb::LeaseKeepAliveRequest>();
-    let mut request = Request::new(requests);
-    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let request = requiring_a_leader(tokio_stream::pending::<pb::LeaseKeepAliveRequest>());
     let mut kept = wire.lease().lease_keep_alive(request).await.unwrap().into_inner();
-    let requests = tokio_stream::pending::<pb::WatchRequest>();
-    let mut request = Request::new(requests);
-    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let request = requiring_a_leader(tokio_stream::pending::<pb::WatchRequest>());
     let channel = Channel::from_shared(url).unwrap().connect().await.unwrap();
     let mut watch =
         pb::watch_client::WatchClient::new(channel).watch(request).await.unwrap().into_inner();
@@ -310,8 +300,7 @@ async fn streams_that_require_a_leader_fail_without_one() {
             (tonic::Code::Unavailable, "etcdserver: no leader")
         );
     }
-    let mut request = Request::new(pb::StatusRequest {});
-    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let request = requiring_a_leader(pb::StatusRequest {});
     let status = wire.maintenance().status(request).await.unwrap_err();
     assert_eq!(status.message(), "etcdserver: no leader");
 }
@@ -328,9 +317,7 @@ fn etcdctl(endpoints: &str, args: &[&str]) -> Child {
 #[test]
 fn etcdctl_locks_and_elects() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = ours(&dir.path().join("quorate"), 3);
-    let etcd =
-        Cluster::launch(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 3, &[]);
+    let [quorate, etcd] = launch_both(dir.path(), 3, &[]);
     let lines: [&[&str]; 4] = [
         &["lock", "l", "echo", "owned"],
         &["lock", "l", "--ttl", "5", "false"],

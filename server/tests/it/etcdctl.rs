@@ -1,8 +1,9 @@
 //! Runs three releases of `etcdctl` against a three-member cluster. The output of 3.7.4 must match its output against etcd 3.7.4.
 
+use crate::common::servers::{launch_both, ours};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use testbed::{Cluster, Version, programs, reference};
+use testbed::{Version, reference};
 
 /// etcdctl's arguments and standard input.
 pub struct Line {
@@ -12,10 +13,6 @@ pub struct Line {
 
 pub fn line(args: &str) -> Line {
     Line { args: args.split(' ').map(str::to_owned).collect(), input: "" }
-}
-
-pub fn start(program: &Path, dir: &Path) -> Cluster {
-    Cluster::launch(program, dir, 3, &[])
 }
 
 /// Runs etcdctl and returns its exit code, standard output and standard error.
@@ -161,8 +158,7 @@ fn lines() -> Vec<Line> {
 #[ignore = "long"]
 fn output_equals_that_for_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let ours = start(programs::server(), &dir.path().join("quorate"));
-    let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
+    let [ours, theirs] = launch_both(dir.path(), 3, &[]);
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let (our_urls, their_urls) = (ours.client_urls().join(","), theirs.client_urls().join(","));
     let mut found = Vec::new();
@@ -201,7 +197,7 @@ fn expect(program: &Path, endpoints: &str, args: &str, expected: &str) -> String
 
 fn drive(etcdctl: PathBuf) {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = start(programs::server(), dir.path());
+    let cluster = ours(dir.path(), 3, &[]);
     let urls = cluster.client_urls();
     let all = urls.join(",");
     let run_line = |args: &str, expected: &str| expect(&etcdctl, &all, args, expected);

@@ -3,6 +3,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod auth;
+#[path = "../common/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod common;
 mod compare;
 mod concurrency;
 mod etcdctl;

@@ -1,16 +1,12 @@
 //! Compares `KV.RangeStream` with etcd 3.7.4 for every sort order and target, filters, limits and counts.
 
-use crate::wire::{Call, Wire, b, mask};
+use crate::common::requests::{put, range};
+use crate::common::servers::launch_both;
+use crate::wire::{Call, Wire, mask};
 use quorate_proto::etcdserverpb as pb;
-use std::path::Path;
-use testbed::{Cluster, Version, programs, reference};
-
-fn start(program: &Path, dir: &Path) -> Cluster {
-    Cluster::launch(program, dir, 1, &[])
-}
 
 fn requests() -> Vec<pb::RangeRequest> {
-    let all = pb::RangeRequest { key: b("k"), range_end: b("l"), ..Default::default() };
+    let all = range("k", "l");
     let mut requests = Vec::new();
     for sort_order in 0..3 {
         for sort_target in 0..5 {
@@ -24,7 +20,7 @@ fn requests() -> Vec<pb::RangeRequest> {
         pb::RangeRequest { keys_only: true, ..all.clone() },
         pb::RangeRequest { count_only: true, ..all.clone() },
         pb::RangeRequest { serializable: true, ..all.clone() },
-        pb::RangeRequest { key: b("none"), ..Default::default() },
+        range("none", ""),
         pb::RangeRequest { min_mod_revision: 1, ..all.clone() },
         pb::RangeRequest { max_create_revision: 1, ..all.clone() },
         pb::RangeRequest { max_mod_revision: 4, sort_order: 2, ..all },
@@ -38,15 +34,12 @@ fn requests() -> Vec<pb::RangeRequest> {
 #[tokio::test]
 async fn streams_equal_those_of_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = programs::server();
-    let ours = start(quorate, &dir.path().join("quorate"));
-    let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
+    let [ours, theirs] = launch_both(dir.path(), 1, &[]);
     let our = Wire::connect(&ours.client_urls()[0]).await;
     let their = Wire::connect(&theirs.client_urls()[0]).await;
     // The final rewrites make revision order differ from key order.
     for n in (0..25).chain([3, 17, 8]) {
-        let put =
-            pb::PutRequest { key: b(&format!("k{n:02}")), value: b("v"), ..Default::default() };
+        let put = put(&format!("k{n:02}"), "v");
         let (a, b) = tokio::join!(our.call(Call::Put(put.clone())), their.call(Call::Put(put)));
         assert_eq!(mask(&a), mask(&b));
     }

@@ -1,6 +1,7 @@
 //! Checks that the WAL stores a request's bytes exactly as the client sent them.
 
-use crate::wire::{Wire, b};
+use crate::common::requests::b;
+use crate::wire::Wire;
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::etcdserverpb as pb;

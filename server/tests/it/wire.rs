@@ -1,7 +1,7 @@
 //! Sends table-driven gRPC requests to any etcd-compatible server, and renders the responses as comparable text with IDs, terms
 //! and addresses masked.
 
-use bytes::Bytes;
+use crate::common::requests;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
@@ -46,6 +46,17 @@ pub enum Call {
     Auth(AuthCall),
     /// Requests on one stream, and how many messages to wait for.
     Watch(Vec<pb::WatchRequest>, usize),
+}
+
+impl Call {
+    /// Reads one key.
+    pub fn get(key: &str) -> Call {
+        Call::Range(requests::range(key, ""))
+    }
+
+    pub fn put(key: &str, value: &str) -> Call {
+        Call::Put(requests::put(key, value))
+    }
 }
 
 /// A call of the Auth service.
@@ -105,8 +116,7 @@ fn error_text(status: &Status) -> String {
 
 impl Wire {
     pub async fn connect(url: &str) -> Wire {
-        let channel = Channel::from_shared(url.to_owned()).unwrap().connect().await.unwrap();
-        Wire { channel, token: None }
+        Wire::over(Channel::from_shared(url.to_owned()).unwrap().connect().await.unwrap())
     }
 
     /// Uses an existing channel.
@@ -144,6 +154,11 @@ impl Wire {
         Ok(answer.into_inner().token)
     }
 
+    /// The same connection, logged in as `name`.
+    pub async fn as_user(&self, name: &str, password: &str) -> Wire {
+        self.with_token(&self.login(name, password).await.unwrap())
+    }
+
     pub fn kv(&self) -> KvClient<Channel> {
         KvClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
     }
@@ -161,6 +176,9 @@ impl Wire {
     }
 
     pub async fn call(&self, call: Call) -> String {
+        let mut lease = self.lease();
+        let mut cluster = self.cluster();
+        let mut maintenance = self.maintenance();
         match call {
             Call::Range(request) => text(self.kv().range(self.request(request)).await),
             Call::RangeStream(request) => self.range_stream(request).await,
@@ -168,59 +186,53 @@ impl Wire {
             Call::Delete(request) => text(self.kv().delete_range(self.request(request)).await),
             Call::Txn(request) => text(self.kv().txn(self.request(request)).await),
             Call::Compact(request) => text(self.kv().compact(self.request(request)).await),
-            Call::Grant(request) => text(self.lease().lease_grant(self.request(request)).await),
-            Call::Revoke(request) => text(self.lease().lease_revoke(self.request(request)).await),
+            Call::Grant(request) => text(lease.lease_grant(self.request(request)).await),
+            Call::Revoke(request) => text(lease.lease_revoke(self.request(request)).await),
             Call::KeepAlive(id) => self.keep_alive(id).await,
             Call::TimeToLive(request) => {
-                let mut answer = self.lease().lease_time_to_live(self.request(request)).await;
+                let mut answer = lease.lease_time_to_live(self.request(request)).await;
                 // etcd lists them in random map order.
                 if let Ok(answer) = &mut answer {
                     answer.get_mut().keys.sort_unstable();
                 }
                 text(answer)
             }
-            Call::Leases => {
-                text(self.lease().lease_leases(self.request(pb::LeaseLeasesRequest {})).await)
-            }
-            Call::Alarm(request) => text(self.maintenance().alarm(self.request(request)).await),
+            Call::Leases => text(lease.lease_leases(self.request(pb::LeaseLeasesRequest {})).await),
+            Call::Alarm(request) => text(maintenance.alarm(self.request(request)).await),
             Call::HashKv(revision) => {
-                text(self.maintenance().hash_kv(self.request(pb::HashKvRequest { revision })).await)
+                text(maintenance.hash_kv(self.request(pb::HashKvRequest { revision })).await)
             }
-            Call::MemberAdd(request) => {
-                text(self.cluster().member_add(self.request(request)).await)
+            Call::MemberAdd(request) => text(cluster.member_add(self.request(request)).await),
+            Call::MemberRemove(id) => {
+                text(cluster.member_remove(self.request(pb::MemberRemoveRequest { id })).await)
             }
-            Call::MemberRemove(id) => text(
-                self.cluster().member_remove(self.request(pb::MemberRemoveRequest { id })).await,
-            ),
-            Call::MemberUpdate(request) => {
-                text(self.cluster().member_update(self.request(request)).await)
+            Call::MemberUpdate(request) => text(cluster.member_update(self.request(request)).await),
+            Call::MemberPromote(id) => {
+                text(cluster.member_promote(self.request(pb::MemberPromoteRequest { id })).await)
             }
-            Call::MemberPromote(id) => text(
-                self.cluster().member_promote(self.request(pb::MemberPromoteRequest { id })).await,
-            ),
             Call::MoveLeader(target_id) => text(
-                self.maintenance()
-                    .move_leader(self.request(pb::MoveLeaderRequest { target_id }))
-                    .await,
+                maintenance.move_leader(self.request(pb::MoveLeaderRequest { target_id })).await,
             ),
-            Call::Downgrade(request) => {
-                text(self.maintenance().downgrade(self.request(request)).await)
-            }
+            Call::Downgrade(request) => text(maintenance.downgrade(self.request(request)).await),
             Call::MemberList(linearizable) => {
                 let request = self.request(pb::MemberListRequest { linearizable });
-                outcome(self.cluster().member_list(request).await)
+                outcome(cluster.member_list(request).await)
             }
-            Call::Status => {
-                outcome(self.maintenance().status(self.request(pb::StatusRequest {})).await)
-            }
-            Call::Hash => outcome(self.maintenance().hash(self.request(pb::HashRequest {})).await),
+            Call::Status => outcome(maintenance.status(self.request(pb::StatusRequest {})).await),
+            Call::Hash => outcome(maintenance.hash(self.request(pb::HashRequest {})).await),
             Call::Defragment => {
-                text(self.maintenance().defragment(self.request(pb::DefragmentRequest {})).await)
+                text(maintenance.defragment(self.request(pb::DefragmentRequest {})).await)
             }
             Call::Snapshot => self.snapshot().await,
             Call::Auth(call) => self.auth_call(call).await,
             Call::Watch(requests, n) => self.watch(requests, n).await,
         }
+    }
+
+    /// Sends a request that must succeed.
+    pub async fn ok(&self, call: Call) {
+        let answer = self.call(call.clone()).await;
+        assert!(answer.contains("header"), "{call:?}: {answer}");
     }
 
     /// Opens a stream of watches.
@@ -346,9 +358,8 @@ impl Wire {
             sender.try_send(request).unwrap();
         }
         let open = tokio_stream::wrappers::ReceiverStream::new(receiver);
-        let mut client = WatchClient::new(self.channel.clone());
-        let mut stream = match client.watch(self.request(open)).await {
-            Ok(stream) => stream.into_inner(),
+        let mut stream = match self.watch_stream(open).await {
+            Ok(stream) => stream,
             Err(status) => return error_text(&status),
         };
         let mut lines = Vec::new();
@@ -385,9 +396,4 @@ pub fn mask(text: &str) -> String {
         masked = out;
     }
     masked
-}
-
-/// Shorthand for bytes.
-pub fn b(text: &str) -> Bytes {
-    Bytes::copy_from_slice(text.as_bytes())
 }

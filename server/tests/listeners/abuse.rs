@@ -1,16 +1,15 @@
 //! Malicious and malformed input. The member must stay up, keep serving and bound its memory.
 
-use super::fixture::{CommandOutput, POLLING, SingleNode, etcdctl, run};
+use super::fixture::{CommandOutput, POLLING, SingleNode, certificate_flags, curl, etcdctl};
 use super::wire::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
 };
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::time::Duration;
 use testbed::wait::block_until;
-use testbed::{Leaf, Pki, Version, both_servers, programs};
+use testbed::{Pki, Version, both_servers, programs};
 
 /// The limit on a member's peak resident memory.
 const PEAK_MAX: u64 = 400 << 20;
@@ -19,8 +18,7 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 /// Asserts that another client is served and that memory stayed within the limit.
 #[track_caller]
 fn assert_healthy(member: &mut SingleNode, after: &str) {
-    let flags = vec![format!("--endpoints=http://127.0.0.1:{}", member.client)];
-    let answer = etcdctl(Version::V3_7_4, &flags, "put well yes");
+    let answer = member.etcdctl("put well yes");
     assert_eq!(answer.code, 0, "after {after}: {answer:?}");
     assert!(member.process.is_running(), "after {after}");
     let peak = member.process.usage().unwrap().peak_rss_bytes;
@@ -170,11 +168,7 @@ fn header_bombs_are_rejected() {
 fn garbage_input_does_not_affect_other_clients() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
-    let (cert, key) = (
-        format!("--cert-file={}", server.cert.display()),
-        format!("--key-file={}", server.key.display()),
-    );
+    let [cert, key] = certificate_flags(&pki);
     let both = "--listen-client-urls=http://127.0.0.1:{client},https://127.0.0.1:{client}";
     let mut member = SingleNode::plain(programs::server(), dir.path(), "m1", &[both, &cert, &key]);
     let peer = member.peer;
@@ -232,11 +226,9 @@ fn other_content_types_are_rejected() {
         let flags = ["-sS", "--http2-prior-knowledge", "-o", "/dev/null", "-w", "%{http_code}"];
         let url = format!("http://127.0.0.1:{}{RANGE}", member.client);
         let args = [&flags[..], &["-H", "content-type: text/plain", "-d", "x", &url]].concat();
-        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         // etcd ends the stream before reading the body, which curl sometimes reports as error 92. Quorate reads it.
         let is_early = |answer: &CommandOutput| kind == "etcd" && answer.code == 92;
-        let answer =
-            (0..100).map(|_| run(Path::new("curl"), &args)).find(|output| !is_early(output));
+        let answer = (0..100).map(|_| curl(&args)).find(|output| !is_early(output));
         assert_eq!(answer.unwrap().assert_success(), "415", "{kind}");
     }
 }
@@ -247,11 +239,7 @@ fn other_content_types_are_rejected() {
 fn half_open_connections_do_not_block_other_clients() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
-    let (cert, key) = (
-        format!("--cert-file={}", server.cert.display()),
-        format!("--key-file={}", server.key.display()),
-    );
+    let [cert, key] = certificate_flags(&pki);
     let urls = [
         "--listen-client-urls=https://127.0.0.1:{client}",
         "--advertise-client-urls=https://127.0.0.1:{client}",

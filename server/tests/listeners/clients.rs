@@ -1,7 +1,7 @@
 //! Clients that must be accepted: three etcdctl releases with certificates, and both protocols on one port.
 
-use super::fixture::{HTTP, HTTPS, SingleNode, etcdctl, flags, run, secure_cluster};
-use std::path::Path;
+use super::fixture::{HTTP, HTTPS, SingleNode, certificate_flags, curl, etcdctl, flags};
+use crate::common::servers::launch_tls;
 use testbed::{Pki, Version, both_servers, free_port, programs};
 
 const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23];
@@ -11,7 +11,7 @@ const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_
 fn etcdctl_connects_with_a_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let cluster = secure_cluster(programs::server(), 3, dir.path(), &pki);
+    let cluster = launch_tls(programs::server(), dir.path(), 3, &[], &pki);
     let client = pki.client("root").unwrap();
     for (n, version) in VERSIONS.into_iter().enumerate() {
         for (m, url) in cluster.client_urls().into_iter().enumerate() {
@@ -36,23 +36,17 @@ fn etcdctl_connects_with_a_certificate() {
 fn a_certificate_is_required_only_if_configured() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
-    let (cert, key) = (server.cert.display(), server.key.display());
+    let certificate = certificate_flags(&pki);
     for (name, extra, is_served) in [
         ("open", String::new(), true),
         // Setting a trusted CA is enough to require a certificate.
         ("ca", format!("--trusted-ca-file={}", pki.ca().display()), false),
     ] {
         for (kind, program) in both_servers() {
-            let mut args = vec![format!("--cert-file={cert}"), format!("--key-file={key}")];
+            let mut args = certificate.to_vec();
             args.extend(Some(extra.clone()).filter(|extra| !extra.is_empty()));
-            let member = SingleNode::start(
-                &program,
-                dir.path(),
-                &format!("{name}-{kind}"),
-                (&[HTTPS], HTTP),
-                &args,
-            );
+            let label = format!("{name}-{kind}");
+            let member = SingleNode::start(&program, dir.path(), &label, (&[HTTPS], HTTP), &args);
             let url = format!("https://127.0.0.1:{}", member.client);
             let mut flags = flags(&[url], &pki, None);
             flags[1] = "--dial-timeout=2s".to_owned();
@@ -74,10 +68,8 @@ fn a_certificate_is_required_only_if_configured() {
     }
 }
 
-fn curl(args: &[&str]) -> String {
-    let args: Vec<String> =
-        ["-sS", "--max-time", "20"].iter().chain(args).map(|s| (*s).to_owned()).collect();
-    run(Path::new("curl"), &args).assert_success()
+fn fetch(args: &[&str]) -> String {
+    curl(&[&["-sS", "--max-time", "20"], args].concat()).assert_success()
 }
 
 /// An address listed under both schemes serves plaintext and TLS, with gRPC, HTTP/1.1 and HTTP/2. The metrics port uses TLS
@@ -86,17 +78,14 @@ fn curl(args: &[&str]) -> String {
 fn one_port_serves_plaintext_and_tls() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
+    let certificate = certificate_flags(&pki);
     let metrics = free_port();
     let ca = pki.ca();
     let ca = ca.to_str().unwrap();
     for (kind, program) in both_servers() {
         let both = ["http://localhost", "https://localhost"];
-        let args = [
-            format!("--cert-file={}", server.cert.display()),
-            format!("--key-file={}", server.key.display()),
-            format!("--listen-metrics-urls=https://localhost:{metrics}"),
-        ];
+        let mut args = certificate.to_vec();
+        args.push(format!("--listen-metrics-urls=https://localhost:{metrics}"));
         let member = SingleNode::start(&program, dir.path(), kind, (&both, HTTP), &args);
         for scheme in ["http", "https"] {
             let url = format!("{scheme}://localhost:{}", member.client);
@@ -111,18 +100,18 @@ fn one_port_serves_plaintext_and_tls() {
             );
             let health = format!("{url}/health");
             let healthy = r#"{"health":"true","reason":""}"#;
-            assert_eq!(curl(&["--cacert", ca, "--http1.1", &health]), healthy, "{kind} {scheme}");
+            assert_eq!(fetch(&["--cacert", ca, "--http1.1", &health]), healthy, "{kind} {scheme}");
             if scheme == "https" {
                 let version = ["--cacert", ca, "--http2", "-w", " %{http_version}", &health];
-                assert_eq!(curl(&version), format!("{healthy} 2"), "{kind}");
+                assert_eq!(fetch(&version), format!("{healthy} 2"), "{kind}");
             }
         }
         let url = format!("https://localhost:{metrics}");
-        let text = curl(&["--cacert", ca, &format!("{url}/metrics")]);
+        let text = fetch(&["--cacert", ca, &format!("{url}/metrics")]);
         assert!(text.contains("etcd_server_has_leader 1"), "{kind}: {text}");
         let code = ["--cacert", ca, "-o", "/dev/null", "-w", "%{http_code}"];
         let version = format!("{url}/version");
-        assert_eq!(curl(&[&code[..], &[&version]].concat()), "404", "{kind}");
+        assert_eq!(fetch(&[&code[..], &[&version]].concat()), "404", "{kind}");
         let log = member.process.log_text();
         for line in ["serving client traffic insecurely", "serving client traffic securely"] {
             assert!(log.contains(line), "{kind}: no {line:?} in {log}");
@@ -155,9 +144,8 @@ fn grpc_and_http_can_use_separate_ports() {
             let page = ["-sS", "--max-time", "10", "--cacert", ca.to_str().unwrap(), "--cert"];
             let (cert, key) = (pair.cert.to_str().unwrap(), pair.key.to_str().unwrap());
             let page = [&page[..], &[cert, "--key", key, &pages]].concat();
-            let page: Vec<String> = page.iter().map(|arg| (*arg).to_owned()).collect();
             let put = etcdctl(Version::V3_7_4, &flags, "put a b").code;
-            (put, run(Path::new("curl"), &page))
+            (put, curl(&page))
         };
         let (put, page) = ask(&good);
         assert_eq!(
@@ -175,8 +163,7 @@ fn grpc_and_http_can_use_separate_ports() {
         let args = ["-sS", "--max-time", "10", "--http1.1", "--cacert", ca.to_str().unwrap()];
         let (cert, key) = (good.cert.to_str().unwrap(), good.key.to_str().unwrap());
         let args = [&args[..], &["--cert", cert, "--key", key, &page]].concat();
-        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let answer = run(Path::new("curl"), &args);
+        let answer = curl(&args);
         assert!(
             !answer.out.contains("health"),
             "{kind}: the gRPC-only port serves HTTP endpoints: {answer:?}"
@@ -191,7 +178,7 @@ fn common_names_are_users() {
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let (root, nobody) = (pki.client("root").unwrap(), pki.client("nobody").unwrap());
     for (kind, program) in both_servers() {
-        let cluster = secure_cluster(&program, 1, &dir.path().join(kind), &pki);
+        let cluster = launch_tls(&program, &dir.path().join(kind), 1, &[], &pki);
         let urls = cluster.client_urls();
         let ask =
             |pair, line: &str| etcdctl(Version::V3_7_4, &flags(&urls, &pki, Some(pair)), line);

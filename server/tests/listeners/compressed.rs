@@ -2,23 +2,17 @@
 
 use super::calls::{connect, flagged, open, send};
 use super::fixture::{SingleNode, etcd};
+use crate::common::requests::{create, put, range, watch_of};
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use prost::Message;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
-use quorate_proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
 use std::io::{Read, Write};
-use std::path::Path;
 use testbed::programs;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
-
-fn member(program: &Path, dir: &Path, name: &str) -> SingleNode {
-    SingleNode::plain(program, dir, name, &[])
-}
 
 fn zipped(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
@@ -26,9 +20,8 @@ fn zipped(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn put(bytes: usize) -> Vec<u8> {
-    let value = vec![b'v'; bytes].into();
-    PutRequest { key: "key".into(), value, ..PutRequest::default() }.encode_to_vec()
+fn encoded_put(bytes: usize) -> Vec<u8> {
+    put("key", vec![b'v'; bytes]).encode_to_vec()
 }
 
 /// What a client observes: the response encoding, the first message's compression flag and decompressed length, and the status.
@@ -96,20 +89,18 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) ->
 #[tokio::test]
 async fn compressed_rpcs_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let (ours, etcd) =
-        (member(programs::server(), dir.path(), "ours"), member(&etcd(), dir.path(), "etcd"));
+    let ours = SingleNode::plain(programs::server(), dir.path(), "ours", &[]);
+    let etcd = SingleNode::plain(&etcd(), dir.path(), "etcd", &[]);
     let gzip: &[(&str, &str)] = &[("grpc-encoding", "gzip"), ("grpc-accept-encoding", "gzip")];
-    let range = RangeRequest { key: "key".into(), ..RangeRequest::default() }.encode_to_vec();
-    let create = WatchCreateRequest { key: "key".into(), ..WatchCreateRequest::default() };
-    let watch = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let watch = zipped(&watch.encode_to_vec());
+    let range = range("key", "").encode_to_vec();
+    let watch = zipped(&create(watch_of("key", "")).encode_to_vec());
     type Case<'a> = (&'a str, &'a str, &'a [(&'a str, &'a str)], Bytes);
     let cases: [Case<'_>; 14] = [
-        ("uncompressed", PUT, &[], flagged(0, &put(1000))),
-        ("compressed", PUT, gzip, flagged(1, &zipped(&put(1000)))),
-        ("compressed, large", PUT, gzip, flagged(1, &zipped(&put(1 << 20)))),
+        ("uncompressed", PUT, &[], flagged(0, &encoded_put(1000))),
+        ("compressed", PUT, gzip, flagged(1, &zipped(&encoded_put(1000)))),
+        ("compressed, large", PUT, gzip, flagged(1, &zipped(&encoded_put(1 << 20)))),
         ("a large response", RANGE, gzip, flagged(1, &zipped(&range))),
-        ("gzip declared, but uncompressed", PUT, gzip, flagged(0, &put(1000))),
+        ("gzip declared, but uncompressed", PUT, gzip, flagged(0, &encoded_put(1000))),
         (
             "compressed, without grpc-accept-encoding",
             RANGE,
@@ -124,9 +115,9 @@ async fn compressed_rpcs_match_etcd() {
         ),
         ("identity declared", RANGE, &[("grpc-encoding", "identity")], flagged(0, &range)),
         ("on a stream", "/etcdserverpb.Watch/Watch", gzip, flagged(1, &watch)),
-        ("too large after decompression", PUT, gzip, flagged(1, &zipped(&put(10 << 20)))),
+        ("too large after decompression", PUT, gzip, flagged(1, &zipped(&encoded_put(10 << 20)))),
         ("noise", PUT, gzip, flagged(1, &[7; 100])),
-        ("compressed, without grpc-encoding", PUT, &[], flagged(1, &zipped(&put(1)))),
+        ("compressed, without grpc-encoding", PUT, &[], flagged(1, &zipped(&encoded_put(1)))),
         (
             "identity declared, but compressed",
             PUT,
@@ -149,9 +140,8 @@ async fn a_client_that_compresses() {
     use quorate_proto::etcdserverpb as pb;
     use tonic::codec::CompressionEncoding::Gzip;
     let dir = tempfile::tempdir().unwrap();
-    let member = member(programs::server(), dir.path(), "m1");
-    let url = format!("http://127.0.0.1:{}", member.client);
-    let channel = tonic::transport::Endpoint::new(url).unwrap().connect().await.unwrap();
+    let member = SingleNode::plain(programs::server(), dir.path(), "m1", &[]);
+    let channel = tonic::transport::Endpoint::new(member.url()).unwrap().connect().await.unwrap();
     macro_rules! client {
         ($client:path) => {
             <$client>::new(channel.clone()).send_compressed(Gzip).accept_compressed(Gzip)
@@ -160,10 +150,8 @@ async fn a_client_that_compresses() {
     type Channel = tonic::transport::Channel;
     let mut kv = client!(pb::kv_client::KvClient<Channel>);
     let value = vec![b'v'; 100_000];
-    kv.put(PutRequest { key: "a".into(), value: value.clone().into(), ..Default::default() })
-        .await
-        .unwrap();
-    let got = kv.range(RangeRequest { key: "a".into(), ..Default::default() }).await.unwrap();
+    kv.put(put("a", &value)).await.unwrap();
+    let got = kv.range(range("a", "")).await.unwrap();
     assert_eq!(got.into_inner().kvs[0].value, value);
     let mut lease = client!(pb::lease_client::LeaseClient<Channel>);
     lease.lease_grant(pb::LeaseGrantRequest { ttl: 100, id: 7 }).await.unwrap();

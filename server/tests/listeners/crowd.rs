@@ -1,18 +1,17 @@
 //! Scale tests: 10,000 idle connections, 100,000 watchers and many leases. The member must stay up with bounded memory. The
 //! measurements are printed.
 
-use super::fixture::{POLLING, SingleNode, etcdctl};
+use super::fixture::{POLLING, SingleNode};
+use crate::common::requests::{create, watch_of};
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, WatchCreateRequest,
-    WatchRequest,
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, WatchRequest,
 };
 use std::net::TcpStream;
+use testbed::programs;
 use testbed::wait::block_until;
-use testbed::{Version, programs};
 
 const CONNECTIONS: usize = 10_000;
 const WATCHERS: usize = 100_000;
@@ -28,10 +27,7 @@ fn member(dir: &std::path::Path) -> SingleNode {
 
 /// Resident memory in bytes.
 fn resident(member: &SingleNode) -> u64 {
-    let status = format!("/proc/{}/status", member.process.pid().unwrap());
-    let status = std::fs::read_to_string(status).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() << 10
+    member.process.usage().unwrap().rss_bytes
 }
 
 /// The process's file descriptor limit, minus a reserve.
@@ -55,14 +51,13 @@ fn idle_connections() {
             _ => TcpStream::connect(("127.0.0.1", member.client)).unwrap(),
         })
         .collect();
-    let flags = vec![format!("--endpoints=http://127.0.0.1:{}", member.client)];
-    etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
+    member.etcdctl("put a b").assert_success();
     let open = || {
         let dir = format!("/proc/{}/fd", member.process.pid().unwrap());
         std::fs::read_dir(dir).unwrap().count()
     };
     block_until("all connections to be accepted", POLLING, || open() > expected);
-    etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
+    member.etcdctl("put a b").assert_success();
     let each = resident(&member).saturating_sub(before) / expected as u64;
     println!("{expected} idle connections: {} MiB before, {each} bytes each", before >> 20);
     assert!(each < 32 << 10, "{each} bytes for an idle connection");
@@ -78,13 +73,11 @@ fn watchers() {
     let mut member = member(dir.path());
     let before = resident(&member);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let url = format!("http://127.0.0.1:{}", member.client);
     let streams: Vec<_> =
-        (0..WATCHERS / PER_STREAM).map(|_| runtime.block_on(watch_many(&url))).collect();
+        (0..WATCHERS / PER_STREAM).map(|_| runtime.block_on(watch_many(&member.url()))).collect();
     let with_all = resident(&member);
-    let flags = vec![format!("--endpoints={url}")];
     let start = std::time::Instant::now();
-    etcdctl(Version::V3_7_4, &flags, "put crowd b").assert_success();
+    member.etcdctl("put crowd b").assert_success();
     for (sender, mut answers) in streams {
         let events = runtime.block_on(async {
             let mut events = 0;
@@ -115,8 +108,7 @@ async fn many_leases() {
     let dir = tempfile::tempdir().unwrap();
     let mut member = member(dir.path());
     let before = resident(&member);
-    let url = format!("http://127.0.0.1:{}", member.client);
-    let channel = tonic::transport::Endpoint::new(url).unwrap().connect().await.unwrap();
+    let channel = tonic::transport::Endpoint::new(member.url()).unwrap().connect().await.unwrap();
     let workers = (0..LEASE_WORKERS).map(|worker| {
         let (mut lease, mut kv) =
             (LeaseClient::new(channel.clone()), KvClient::new(channel.clone()));
@@ -148,8 +140,7 @@ async fn many_leases() {
     assert_eq!(all.leases.len(), LEASES);
     let revoke = LeaseRevokeRequest { id: 100 };
     client.lease_revoke(revoke).await.unwrap();
-    let flags = vec![format!("--endpoints=http://127.0.0.1:{}", member.client)];
-    let left = etcdctl(Version::V3_7_4, &flags, "get leased/ --prefix --count-only -w fields");
+    let left = member.etcdctl("get leased/ --prefix --count-only -w fields");
     assert!(left.assert_success().contains(&format!("\"Count\" : {}", LEASES / 100 - 1)));
 }
 
@@ -168,9 +159,7 @@ async fn watch_many(url: &str) -> Streams {
     let feeder = sender.clone();
     let feeding = tokio::spawn(async move {
         for _ in 0..PER_STREAM {
-            let create = WatchCreateRequest { key: "crowd".into(), ..Default::default() };
-            let request_union = Some(RequestUnion::CreateRequest(create));
-            feeder.send(WatchRequest { request_union }).await.unwrap();
+            feeder.send(create(watch_of("crowd", ""))).await.unwrap();
         }
     });
     for _ in 0..PER_STREAM {

@@ -1,13 +1,12 @@
 //! Starts members and runs third-party tools against them.
 
+use std::ffi::OsStr;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use testbed::wait::Polling;
-use testbed::{
-    Cluster, Member, Pair, Pki, Plan, Process, Version, both_servers, free_port, reference,
-};
+use testbed::wait::{Polling, block_until};
+use testbed::{Leaf, Member, Pair, Pki, Process, Version, both_servers, free_port, reference};
 
 /// Generous, so that a slow host does not fail a test.
 pub const POLLING: Polling = Polling::secs(60).every_ms(50);
@@ -38,12 +37,12 @@ impl CommandOutput {
 }
 
 /// Runs a program to completion without input.
-pub fn run(program: &Path, args: &[String]) -> CommandOutput {
+pub fn run(program: &Path, args: &[impl AsRef<OsStr>]) -> CommandOutput {
     run_with_input(program, args, "")
 }
 
 /// Runs a program to completion.
-pub fn run_with_input(program: &Path, args: &[String], input: &str) -> CommandOutput {
+pub fn run_with_input(program: &Path, args: &[impl AsRef<OsStr>], input: &str) -> CommandOutput {
     let mut command = Command::new(program);
     command.env_remove("ETCDCTL_ENDPOINTS").env("ETCDCTL_API", "3").args(args);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -57,6 +56,19 @@ pub fn run_with_input(program: &Path, args: &[String], input: &str) -> CommandOu
         out: text(&output.stdout),
         err: text(&output.stderr),
     }
+}
+
+pub fn curl(args: &[&str]) -> CommandOutput {
+    run(Path::new("curl"), args)
+}
+
+/// Issues a server certificate, and returns `--cert-file` and `--key-file` for it.
+pub fn certificate_flags(pki: &Pki) -> [String; 2] {
+    let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
+    [
+        format!("--cert-file={}", server.cert.display()),
+        format!("--key-file={}", server.key.display()),
+    ]
 }
 
 /// The arguments with which `unshare` runs a program for which only the names in `hosts` resolve. It needs root.
@@ -94,12 +106,6 @@ pub fn flags(endpoints: &[String], pki: &Pki, pair: Option<&Pair>) -> Vec<String
     flags
 }
 
-/// A cluster with client and peer TLS.
-pub fn secure_cluster(program: &Path, members: usize, dir: &Path, pki: &Pki) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    Cluster::start_tls(&Plan { program, members, dir, extra: &[] }, pki).unwrap()
-}
-
 /// A running single-node cluster and its ports.
 pub struct SingleNode {
     pub process: Process,
@@ -135,6 +141,16 @@ impl SingleNode {
     pub fn plain(program: &Path, dir: &Path, name: &str, extra: &[&str]) -> SingleNode {
         SingleNode::start(program, dir, name, (&[HTTP], HTTP), extra)
     }
+
+    /// The client URL without TLS.
+    pub fn url(&self) -> String {
+        format!("{HTTP}:{}", self.client)
+    }
+
+    /// Runs etcdctl 3.7.4 against the member, without TLS.
+    pub fn etcdctl(&self, line: &str) -> CommandOutput {
+        etcdctl(Version::V3_7_4, &[format!("--endpoints={}", self.url())], line)
+    }
 }
 
 /// Lazily starts a single Quorate member named `ours`, then a single etcd member named `etcd`.
@@ -152,4 +168,10 @@ pub fn metric(port: u16, name: &str) -> u64 {
     socket.read_to_string(&mut text).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
     line.unwrap_or_else(|| panic!("no {name}")).parse::<f64>().unwrap() as u64
+}
+
+/// Waits until a metric has this value. `what` completes "waiting for".
+#[track_caller]
+pub fn wait_for_metric(what: &str, port: u16, name: &str, value: u64) {
+    block_until(what, POLLING, || metric(port, name) == value);
 }

@@ -2,16 +2,15 @@
 //! requests immediately, and serve large ones once the stalled clients have been dropped.
 
 use super::calls::{connect, framed, open, send};
-use super::fixture::{POLLING, SingleNode, metric};
+use super::fixture::{POLLING, SingleNode, metric, wait_for_metric};
+use crate::common::requests::{self, always, create, range, watch_of};
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
 use prost::Message;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_proto::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
-    WatchRequest,
+    DeleteRangeRequest, PutRequest, RangeRequest, WatchCreateRequest, WatchRequest,
 };
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -36,12 +35,11 @@ fn member(dir: &Path) -> SingleNode {
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
-    let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), vec![b'v'; bytes].into());
-    PutRequest { key, value, ..PutRequest::default() }
+    requests::put(key, vec![b'v'; bytes])
 }
 
 fn all() -> RangeRequest {
-    RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() }
+    range("k", "l")
 }
 
 /// Sends a request and waits for the response headers.
@@ -116,9 +114,7 @@ async fn grpc_requests_that_never_end() {
     assert!(metric(port, "quorate_requests_refused_total{reason=\"stalled\"}") > 0);
     assert_memory_bounded(&mut member, "unfinished gRPC requests");
     drop(held);
-    block_until("no request bytes in flight", POLLING, || {
-        metric(port, "quorate_request_bytes_in_flight") == 0
-    });
+    wait_for_metric("no request bytes in flight", port, "quorate_request_bytes_in_flight", 0);
 }
 
 /// RPCs that send only headers count too, because a stream uses memory before its first byte.
@@ -173,9 +169,7 @@ fn json_that_never_ends() {
     // Which requests are rejected depends on timing: those that found the budget full, or those that were evicted.
     block_until("a rejected request", POLLING, || posts.iter().any(is_refused));
     drop(posts);
-    block_until("no request bytes in flight", POLLING, || {
-        metric(port, "quorate_request_bytes_in_flight") == 0
-    });
+    wait_for_metric("no request bytes in flight", port, "quorate_request_bytes_in_flight", 0);
     let sockets: Vec<_> = (0..30)
         .map(|_| {
             let mut socket = connect();
@@ -194,9 +188,7 @@ fn json_that_never_ends() {
         .collect();
     assert_memory_bounded(&mut member, "unfinished websocket messages");
     drop(sockets);
-    block_until("no request bytes in flight", POLLING, || {
-        metric(port, "quorate_request_bytes_in_flight") == 0
-    });
+    wait_for_metric("no request bytes in flight", port, "quorate_request_bytes_in_flight", 0);
 }
 
 /// Clients request 5 MB 200 times, through reads, streams and writes, and read nothing. Memory stays bounded, and a client
@@ -210,9 +202,7 @@ async fn unread_responses() {
     for n in 0..12 {
         assert_eq!(call(port, PUT, &put(&format!("k{n:02}"), 400_000)).await.0, "0");
     }
-    let range = RequestOp { request: Some(Op::RequestRange(all())) };
-    let write = RequestOp { request: Some(Op::RequestPut(put("other", 1))) };
-    let txn = TxnRequest { success: vec![write, range], ..TxnRequest::default() };
+    let txn = always(vec![Op::RequestPut(put("other", 1)), Op::RequestRange(all())]);
     let delete = DeleteRangeRequest { key: "k00".into(), prev_kv: true, ..Default::default() };
     // A flow-control window of 0 blocks the whole response, and one of 100 bytes lets a little through.
     for window in [0, 100] {
@@ -241,9 +231,7 @@ async fn unread_responses() {
     }
     // The previous values of a delete count too, and reach a client that reads them.
     assert!(retry_until_ok(port, "/etcdserverpb.KV/DeleteRange", &delete).await > 400_000);
-    block_until("no response bytes in flight", POLLING, || {
-        metric(port, "quorate_answer_bytes_in_flight") == 0
-    });
+    wait_for_metric("no response bytes in flight", port, "quorate_answer_bytes_in_flight", 0);
 }
 
 /// Clients read a list that takes all the memory for large responses, slowly enough that it never ends. Others wait for
@@ -260,8 +248,8 @@ async fn small_responses_overtake_large_ones() {
     }
     // More keys than a small read may fetch.
     for page in 0..3 {
-        let put = |n| RequestOp { request: Some(Op::RequestPut(put(&format!("p{page}{n}"), 20))) };
-        let txn = TxnRequest { success: (0..100).map(put).collect(), ..TxnRequest::default() };
+        let put = |n| Op::RequestPut(put(&format!("p{page}{n}"), 20));
+        let txn = always((0..100).map(put).collect());
         assert_eq!(call(port, "/etcdserverpb.KV/Txn", &txn).await.0, "0");
     }
     let slow = connect(port, 100).await;
@@ -279,9 +267,7 @@ async fn small_responses_overtake_large_ones() {
         waiting.push(tokio::spawn(response));
     }
 
-    let value = RangeRequest { key: "w".into(), ..RangeRequest::default() };
-    let page = RangeRequest { key: "p".into(), range_end: "q".into(), ..RangeRequest::default() };
-    for request in [value, page] {
+    for request in [range("w", ""), range("p", "q")] {
         let (status, bytes) = call(port, RANGE, &request).await;
         assert!(status == "0" && bytes > 6000, "status {status}, {bytes} bytes");
     }
@@ -297,9 +283,7 @@ async fn small_responses_overtake_large_ones() {
 }
 
 fn watch_from(start_revision: i64) -> WatchRequest {
-    let (key, prev_kv) = ("w".into(), true);
-    let create = WatchCreateRequest { key, start_revision, prev_kv, ..Default::default() };
-    WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+    create(WatchCreateRequest { start_revision, prev_kv: true, ..watch_of("w", "") })
 }
 
 /// 200 watchers each leave 80 MB of events unread, 16 GB in total. Memory stays bounded, writes continue, and a watcher that
@@ -335,9 +319,7 @@ async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak
             }
         }
     }
-    block_until("all watchers", POLLING, || {
-        metric(port, "etcd_debugging_mvcc_watcher_total") == n_streams
-    });
+    wait_for_metric("all watchers", port, "etcd_debugging_mvcc_watcher_total", n_streams);
     for _ in 0..n_events {
         assert_eq!(call(port, PUT, &put("w", value_bytes)).await.0, "0");
     }

@@ -1,14 +1,13 @@
 //! The JSON gateway over HTTP/2. With TLS it matches etcd 3.7.4. It also works without TLS, where etcd serves only gRPC.
 
 use super::calls;
-use super::fixture::{HTTP, HTTPS, SingleNode, run};
+use super::fixture::{HTTP, HTTPS, SingleNode, certificate_flags, curl};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::time::Duration;
-use testbed::{Leaf, Pki, both_servers, programs};
+use testbed::{Pki, both_servers, programs};
 
 /// Path and body. A request without a body is a GET.
 const REQUESTS: &[(&str, Option<&str>)] = &[
@@ -33,9 +32,8 @@ fn answer(flags: &[&str], url: &str, body: Option<&str>) -> String {
         args.extend(["-d", body]);
     }
     args.push(url);
-    let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
     // If there is no response, the empty output is compared.
-    let output = run(Path::new("curl"), &args).out;
+    let output = curl(&args).out;
     let lines = output.lines().map(|line| match serde_json::from_str(line) {
         Ok(serde_json::Value::Object(mut object)) => {
             object.remove("header");
@@ -55,14 +53,10 @@ fn answer(flags: &[&str], url: &str, body: Option<&str>) -> String {
 fn the_gateway_speaks_http2() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
+    let args = certificate_flags(&pki);
     let ca = pki.ca().display().to_string();
     let mut all = Vec::new();
     for (kind, program) in both_servers() {
-        let args = [
-            format!("--cert-file={}", server.cert.display()),
-            format!("--key-file={}", server.key.display()),
-        ];
         let member = SingleNode::start(&program, dir.path(), kind, (&[HTTP, HTTPS], HTTP), &args);
         let over = |flags: &[&str], scheme: &str| -> Vec<String> {
             let url = |path: &str| format!("{scheme}://127.0.0.1:{}{path}", member.client);

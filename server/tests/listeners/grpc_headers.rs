@@ -1,17 +1,15 @@
 //! The request headers that gRPC defines: `grpc-timeout`, `:method` and `content-type`.
 
 use super::calls::{connect, framed, open, send};
-use super::fixture::{POLLING, SingleNode, both, etcdctl, metric, run};
+use super::fixture::{POLLING, SingleNode, both, curl, metric};
+use crate::common::requests::{self, create, watch_of};
 use bytes::Bytes;
 use h2::client::ResponseFuture;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
-use quorate_proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest};
 use quorate_proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use quorate_proto::v3lockpb::LockRequest;
-use std::path::Path;
 use std::time::{Duration, Instant};
+use testbed::programs;
 use testbed::wait::block_until;
-use testbed::{Version, programs};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -33,18 +31,16 @@ async fn outcome(response: ResponseFuture) -> String {
 
 /// The number of keys with this prefix.
 fn count(member: &SingleNode, prefix: &str) -> usize {
-    let flags = [format!("--endpoints=http://127.0.0.1:{}", member.client)];
-    let keys = etcdctl(Version::V3_7_4, &flags, &format!("get {prefix} --prefix --keys-only"));
+    let keys = member.etcdctl(&format!("get {prefix} --prefix --keys-only"));
     keys.assert_success().split_whitespace().count()
 }
 
 fn put() -> Bytes {
-    framed(&PutRequest { key: "k".into(), ..PutRequest::default() })
+    framed(&requests::put("k", ""))
 }
 
 fn watch() -> Bytes {
-    let create = WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() };
-    framed(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
+    framed(&create(watch_of("k", "")))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,7 +121,7 @@ fn a_gateway_stream_ends_at_its_deadline() {
     let url = format!("http://127.0.0.1:{}/v3/watch", member.client);
     let body = r#"{"create_request":{"key":"aw=="}}"#;
     let args = ["-sS", "--max-time", "30", "-H", "Grpc-Timeout: 2S", "-d", body, &url];
-    let text = run(Path::new("curl"), &args.map(str::to_owned)).assert_success();
+    let text = curl(&args).assert_success();
     assert!(text.contains(r#"{"code":4,"message":"context deadline exceeded"}"#), "{text}");
 }
 
@@ -187,7 +183,7 @@ async fn invalid_rpcs_are_rejected_and_not_executed() {
             &body,
             &url,
         ];
-        let text = run(Path::new("curl"), &args.map(str::to_owned)).assert_success();
+        let text = curl(&args).assert_success();
         assert_eq!(text, "404 page not found\n", "{kind}");
         assert_eq!(count(member, "k"), 0, "{kind}");
         assert_eq!(put_with(member.client, "POST", "application/grpc+proto", "1H").await.0, 200);

@@ -1,21 +1,18 @@
 //! HTTP/2 behaviour that ordinary clients rely on, checked against both Quorate and etcd. Floods are in `abuse`.
 
 use super::calls::framed;
-use super::fixture::{SingleNode, both, run};
+use super::fixture::{SingleNode, both, certificate_flags, curl};
 use super::wire::{
     ACK, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PADDED, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
 };
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
-use quorate_proto::etcdserverpb::{
-    LeaseKeepAliveRequest, RangeRequest, WatchCreateRequest, WatchRequest,
-};
+use crate::common::requests::{self, create, watch_of};
+use quorate_proto::etcdserverpb::LeaseKeepAliveRequest;
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Leaf, Pki, programs};
+use testbed::{Cluster, Pki, programs};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -25,7 +22,7 @@ fn open(stream: u32, path: &str) -> Vec<u8> {
 }
 
 fn range(stream: u32) -> Vec<u8> {
-    let request = framed(&RangeRequest { key: "k".into(), ..RangeRequest::default() });
+    let request = framed(&requests::range("k", ""));
     [open(stream, RANGE), frame(DATA, END_STREAM, stream, &request)].concat()
 }
 
@@ -176,10 +173,9 @@ fn send_padded(port: u16, path: &str, message: &[u8], what: &str) {
 #[test]
 fn padding_is_returned_to_the_flow_control_windows() {
     let dir = tempfile::tempdir().unwrap();
-    let key = bytes::Bytes::from(vec![b'k'; 20_000]);
-    let range = framed(&RangeRequest { key: key.clone(), ..RangeRequest::default() });
-    let create = RequestUnion::CreateRequest(WatchCreateRequest { key, ..Default::default() });
-    let watch = framed(&WatchRequest { request_union: Some(create) });
+    let key = "k".repeat(20_000);
+    let range = framed(&requests::range(&key, ""));
+    let watch = framed(&create(watch_of(&key, "")));
     for (kind, member) in both(dir.path(), &[]) {
         send_padded(member.client, RANGE, &range, &format!("{kind}, range"));
         send_padded(member.client, WATCH, &watch, &format!("{kind}, watch"));
@@ -216,9 +212,7 @@ fn idle_tls_pings_are_answered(port: u16) -> bool {
 fn idle_pings_are_answered_on_a_shared_tls_port() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
-    let cert = format!("--cert-file={}", server.cert.display());
-    let key = format!("--key-file={}", server.key.display());
+    let [cert, key] = certificate_flags(&pki);
     for is_shared in [true, false] {
         let mut flags = vec![
             "--listen-client-urls=https://127.0.0.1:{client}",
@@ -251,8 +245,9 @@ fn metrics_are_compressed_on_request() {
         let url = format!("http://127.0.0.1:{}/metrics", member.client);
         for (accepted, is_compressed) in cases {
             let header = format!("Accept-Encoding: {accepted}");
-            let args = ["-sSi", "--compressed", "-H", &header, &url].map(str::to_owned);
-            let text = run(Path::new("curl"), &args).assert_success().to_lowercase();
+            let text = curl(&["-sSi", "--compressed", "-H", &header, &url])
+                .assert_success()
+                .to_lowercase();
             assert_eq!(
                 text.contains("content-encoding: gzip"),
                 is_compressed,

@@ -8,6 +8,9 @@ mod calls;
 mod certificate_names;
 mod certificates;
 mod clients;
+#[path = "../common/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod common;
 mod compressed;
 mod conformance;
 mod crowd;

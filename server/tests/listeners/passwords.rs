@@ -1,6 +1,7 @@
 //! Expensive logins queue behind each other without delaying other requests.
 
 use super::fixture::{SingleNode, etcdctl};
+use crate::common::requests::put;
 use quorate_proto::etcdserverpb::AuthenticateRequest;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use std::time::Duration;
@@ -35,11 +36,7 @@ async fn logins_do_not_delay_other_requests() {
     tokio::time::sleep(Duration::from_millis(100)).await;
     let mut kv = quorate_proto::etcdserverpb::kv_client::KvClient::new(channel.clone());
     for n in 0..CALLS {
-        let put = quorate_proto::etcdserverpb::PutRequest {
-            key: format!("k{n}").into(),
-            ..Default::default()
-        };
-        let mut request = tonic::Request::new(put);
+        let mut request = tonic::Request::new(put(&format!("k{n}"), ""));
         request.metadata_mut().insert("token", token.parse().unwrap());
         kv.put(request).await.unwrap();
     }

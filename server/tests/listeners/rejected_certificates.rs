@@ -1,8 +1,9 @@
 //! Certificates that must be rejected on the client port and between members.
 
-use super::fixture::{HTTPS, POLLING, SingleNode, etcdctl, flags};
+use super::fixture::{HTTPS, POLLING, SingleNode, curl, etcdctl, flags};
+use crate::common::servers::launch_tls;
 use testbed::wait::block_until;
-use testbed::{Cluster, Leaf, Member, Pki, Plan, Version, both_servers, programs};
+use testbed::{Leaf, Member, Pki, Version, both_servers, programs};
 
 /// Certificates that are from an untrusted CA, expired, revoked or server-only are rejected, and the log gives the reason.
 #[test]
@@ -64,14 +65,12 @@ fn peers_with_bad_certificates_stay_outside() {
     let expired = pki.issue(&Leaf { is_expired: true, ..leaf("expired") }).unwrap();
     let other_name = pki.issue(&Leaf { common_name: "other", ..leaf("other") }).unwrap();
     let elsewhere = pki.issue(&Leaf { names: &["10.1.2.3"], ..leaf("elsewhere") }).unwrap();
-    let program = programs::server();
     let extra = [
         good.server_flags(&pki, "peer-"),
         vec!["--peer-cert-allowed-cn=member".into(), format!("--peer-crl-file={}", list.display())],
     ]
     .concat();
-    let plan = Plan { program, members: 3, dir: dir.path(), extra: &extra };
-    let mut cluster = Cluster::start_tls(&plan, &pki).unwrap();
+    let mut cluster = launch_tls(programs::server(), dir.path(), 3, &extra, &pki);
     let client = pki.client("root").unwrap();
     for (pair, reason) in [
         (&foreign, "certificate signed by unknown authority"),
@@ -98,18 +97,9 @@ fn peers_with_bad_certificates_stay_outside() {
         let flags = flags(&cluster.client_urls()[..2], &pki, Some(&client));
         etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     }
-    let peer = peer_port(&cluster);
-    let args = ["-sS", "--max-time", "10", "-k", &format!("https://127.0.0.1:{peer}/members")];
-    let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-    let answer = super::fixture::run(std::path::Path::new("curl"), &args);
+    let members = format!("{}/members", cluster.members[0].peer_url);
+    let answer = curl(&["-sS", "--max-time", "10", "-k", &members]);
     assert_ne!(answer.code, 0, "an untrusted client read the member list: {answer:?}");
-}
-
-/// The peer port of the first member.
-fn peer_port(cluster: &Cluster) -> String {
-    let log = std::fs::read_to_string(&cluster.members[0].process.log).unwrap();
-    let at = log.find("m1=https://127.0.0.1:").unwrap() + "m1=https://127.0.0.1:".len();
-    log[at..].chars().take_while(char::is_ascii_digit).collect()
 }
 
 /// A client rejects either server if the host name is not in the server's certificate.
@@ -119,10 +109,8 @@ fn clients_reject_a_server_name_mismatch() {
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let elsewhere = Leaf { file: "elsewhere", names: &["elsewhere.example"], ..Leaf::default() };
     let elsewhere = pki.issue(&elsewhere).unwrap();
-    let program = programs::server();
     let extra = elsewhere.server_flags(&pki, "");
-    let plan = Plan { program, members: 1, dir: dir.path(), extra: &extra };
-    let cluster = Cluster::start_tls(&plan, &pki).unwrap();
+    let cluster = launch_tls(programs::server(), dir.path(), 1, &extra, &pki);
     let client = pki.client("root").unwrap();
     let mut flags = flags(&cluster.client_urls(), &pki, Some(&client));
     flags[2] = "--command-timeout=2s".to_owned();
@@ -137,10 +125,8 @@ fn one_self_signed_certificate_is_enough() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let all = pki.self_signed(&Leaf { file: "ca", ..Leaf::default() }).unwrap();
-    let program = programs::server();
     let extra = [all.server_flags(&pki, ""), all.server_flags(&pki, "peer-")].concat();
-    let plan = Plan { program, members: 3, dir: dir.path(), extra: &extra };
-    let cluster = Cluster::start_tls(&plan, &pki).unwrap();
+    let cluster = launch_tls(programs::server(), dir.path(), 3, &extra, &pki);
     let flags = flags(&cluster.client_urls(), &pki, Some(&all));
     for version in [Version::V3_7_4, Version::V3_5_1] {
         assert_eq!(etcdctl(version, &flags, "put a b").assert_success(), "OK\n");

@@ -1,9 +1,11 @@
 //! Rotates certificates and CAs while members and clients keep running.
 
 use super::fixture::{POLLING, etcdctl, flags};
+use crate::common::requests;
+use crate::common::servers::launch_tls;
 use std::fs;
 use testbed::wait::block_until;
-use testbed::{Cluster, Leaf, Pki, Plan, Version, programs};
+use testbed::{Leaf, Pki, Version, programs};
 
 /// Rotates the certificates, keys and CAs of all members under load, without a failed request. Old and new clients are served
 /// while both CAs are trusted, and only new ones after the old CA is removed. An invalid file is logged and ignored.
@@ -14,8 +16,7 @@ fn ca_rotation_fails_no_request() {
     let new = Pki::new(&dir.path().join("new")).unwrap();
     // An election would fail the puts in flight, and a loaded host can stall a member for over a second.
     let extra = ["--election-timeout=5000".to_owned()];
-    let plan = Plan { program: programs::server(), members: 3, dir: dir.path(), extra: &extra };
-    let cluster = Cluster::start_tls(&plan, &old).unwrap();
+    let cluster = launch_tls(programs::server(), dir.path(), 3, &extra, &old);
     let (old_client, new_client) = (old.client("root").unwrap(), new.client("root").unwrap());
     let ca = old.ca();
     let both = dir.path().join("both.pem");
@@ -73,12 +74,8 @@ fn ca_rotation_fails_no_request() {
     assert_ne!(put_with_short_timeout(&cluster.client_urls(), &both, &old_client), 0);
     let urls = cluster.client_urls();
     for url in &urls {
-        let flags = vec![
-            format!("--endpoints={url}"),
-            format!("--cacert={}", new.ca().display()),
-            format!("--cert={}", new_client.cert.display()),
-            format!("--key={}", new_client.key.display()),
-        ];
+        let mut flags = vec![format!("--endpoints={url}")];
+        flags.extend(new_client.client_flags(&new));
         etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     }
     traffic.stop();
@@ -127,11 +124,7 @@ impl Traffic {
                         if !keeps {
                             client = quorate_client::Client::connect(config.clone()).await.unwrap();
                         }
-                        let put = quorate_proto::etcdserverpb::PutRequest {
-                            key: "traffic".into(),
-                            value: "v".into(),
-                            ..Default::default()
-                        };
+                        let put = requests::put("traffic", "v");
                         client.kv().put(put).await.expect("no call fails");
                         calls += 1;
                     }

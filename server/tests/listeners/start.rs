@@ -1,13 +1,15 @@
 //! TLS settings at startup: self-signed certificates, versions, cipher suites and invalid flags.
 
-use super::fixture::{HTTP, HTTPS, SingleNode, etcd, etcdctl, run, run_with_input};
+use super::fixture::{
+    HTTP, HTTPS, SingleNode, certificate_flags, etcd, etcdctl, run, run_with_input,
+};
+use crate::common::servers::launch_tls;
 use std::path::Path;
 use testbed::{Pki, Version, both_servers, programs};
 
 fn openssl(port: u16, args: &[&str]) -> String {
     let connect = format!("127.0.0.1:{port}");
     let args = [&["s_client", "-connect", &connect], args].concat();
-    let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
     let answer = run_with_input(Path::new("openssl"), &args, "");
     format!("{}{}", answer.out, answer.err)
 }
@@ -24,7 +26,7 @@ fn auto_tls() {
             let text = openssl(port, &["-showcerts"]);
             let start = text.find("-----BEGIN CERTIFICATE-----").unwrap();
             let end = text.find("-----END CERTIFICATE-----").unwrap();
-            let args = ["x509", "-noout", "-text"].map(str::to_owned);
+            let args = ["x509", "-noout", "-text"];
             let text = format!("{}-----END CERTIFICATE-----\n", &text[start..end]);
             run_with_input(Path::new("openssl"), &args, &text).assert_success()
         };
@@ -64,7 +66,6 @@ fn auto_tls() {
 fn members_connect_with_self_signed_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let program = programs::server();
     // Override the flags that point to the test's CA.
     let extra = ["", "peer-"].map(|kind| {
         let auth = if kind.is_empty() { "client-cert-auth" } else { "peer-client-cert-auth" };
@@ -77,8 +78,7 @@ fn members_connect_with_self_signed_certificates() {
         ]
     });
     let extra = extra.concat();
-    let plan = testbed::Plan { program, members: 3, dir: dir.path(), extra: &extra };
-    let cluster = testbed::Cluster::start_tls(&plan, &pki).unwrap();
+    let cluster = launch_tls(programs::server(), dir.path(), 3, &extra, &pki);
     for url in cluster.client_urls() {
         let skip = vec![
             format!("--endpoints={url}"),
@@ -95,11 +95,7 @@ fn members_connect_with_self_signed_certificates() {
 fn versions_and_suites() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
-    let (cert, key) = (
-        format!("--cert-file={}", server.cert.display()),
-        format!("--key-file={}", server.key.display()),
-    );
+    let [cert, key] = certificate_flags(&pki);
     let chacha = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
     for (name, extra, offers) in [
         ("default", &[][..], [true, true, true]),
@@ -109,13 +105,8 @@ fn versions_and_suites() {
     ] {
         for (kind, program) in both_servers() {
             let args = [&[cert.as_str(), &key], extra].concat();
-            let member = SingleNode::start(
-                &program,
-                dir.path(),
-                &format!("{name}-{kind}"),
-                (&[HTTPS], HTTP),
-                &args,
-            );
+            let label = format!("{name}-{kind}");
+            let member = SingleNode::start(&program, dir.path(), &label, (&[HTTPS], HTTP), &args);
             let tries = [
                 &["-tls1_2", "-cipher", "ECDHE-ECDSA-CHACHA20-POLY1305"][..],
                 &["-tls1_3"][..],

@@ -1,6 +1,7 @@
 //! Runs Quorate's tools against TLS clusters: Quorate with client certificates, and etcd with `--auto-tls`.
 
-use super::fixture::{CommandOutput, HTTP, HTTPS, SingleNode, run, secure_cluster};
+use super::fixture::{CommandOutput, HTTP, HTTPS, SingleNode, run};
+use crate::common::servers::launch_tls;
 use testbed::{Pki, both_servers, programs};
 
 fn quorate(args: &[String]) -> CommandOutput {
@@ -37,7 +38,7 @@ fn all_tools(endpoints: &str, members: usize, access: &[String], store: &std::pa
 fn tools_connect_with_a_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let cluster = secure_cluster(programs::server(), 3, dir.path(), &pki);
+    let cluster = launch_tls(programs::server(), dir.path(), 3, &[], &pki);
     let access = pki.client("root").unwrap().client_flags(&pki);
     let endpoints = cluster.client_urls().join(",");
     all_tools(&endpoints, 3, &access, &dir.path().join("store"));

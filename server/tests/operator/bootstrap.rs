@@ -1,11 +1,10 @@
 //! Cluster bootstrap through the discovery service and DNS, and systemd notifications.
 
-use super::fixture::{Caller, TIMEOUT, configure_member, ours};
+use super::fixture::{Caller, TIMEOUT, configure_member, failed_start, start_together};
+use crate::common::servers::{launch_tls, ours};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use testbed::{
-    Cluster, Dns, Member, Process, Service, Version, free_port, free_ports, programs, reference,
-};
+use testbed::{Cluster, Dns, Member, Service, Version, free_port, free_ports, programs, reference};
 
 fn member(dir: &Path, name: &str, service: &Cluster) -> Member {
     let endpoints = service.client_urls().join(",");
@@ -17,26 +16,19 @@ fn member(dir: &Path, name: &str, service: &Cluster) -> Member {
 async fn discover(service: &Cluster, dir: &Path) {
     let caller = Caller::to(&service.client_urls()[0]).await;
     let mut early = member(dir, "early", service);
-    early.process.start().unwrap();
-    let refused = early.process.wait_ready(TIMEOUT).unwrap_err().to_string();
+    let refused = failed_start(&mut early.process);
     assert!(refused.contains("discovery: size key not found"), "{refused}");
 
     caller.put("/_etcd/registry/tok/_config/size", "3").await.unwrap();
     let mut members: Vec<Member> =
         ["a", "b", "c"].into_iter().map(|name| member(dir, name, service)).collect();
-    for member in &mut members {
-        member.process.start().unwrap();
-    }
-    for member in &mut members {
-        member.process.wait_ready(TIMEOUT).unwrap();
-    }
+    start_together(&mut members);
     let first = Caller::to(&members[0].client_url).await;
     first.put("k", "v").await.unwrap();
     assert_eq!(first.members(true).await.len(), 3);
 
     let mut fourth = member(dir, "d", service);
-    fourth.process.start().unwrap();
-    let refused = fourth.process.wait_ready(TIMEOUT).unwrap_err().to_string();
+    let refused = failed_start(&mut fourth.process);
     assert!(refused.contains("discovery: cluster is full"), "{refused}");
     assert!(refused.contains("exit status: 1"), "{refused}");
     assert!(!dir.join("d").exists(), "a failed start must not create the data directory");
@@ -107,9 +99,7 @@ async fn discovery_over_tls() {
     let etcd = reference(Version::V3_7_4, "etcd");
     for (kind, program) in [("etcd", etcd.as_path()), ("ours", programs::server())] {
         let dir = dir.path().join(kind);
-        std::fs::create_dir_all(&dir).unwrap();
-        let plan = testbed::Plan { program, members: 1, dir: &dir, extra: &[] };
-        let service = Cluster::start_tls(&plan, &pki).unwrap();
+        let service = launch_tls(program, &dir, 1, &[], &pki);
         let endpoints = service.client_urls().join(",");
         let etcdctl = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"))
             .args([format!("--endpoints={endpoints}"), "--command-timeout=60s".to_owned()])
@@ -137,19 +127,9 @@ async fn discovery_over_tls() {
             .into_iter()
             .map(|name| configure_member(programs::server(), &dir, name, &flags))
             .collect();
-        for member in &mut members {
-            member.process.start().unwrap();
-        }
-        for member in &mut members {
-            member.process.wait_ready(TIMEOUT).unwrap();
-        }
-        let names: Vec<String> = Caller::to(&members[0].client_url)
-            .await
-            .members(true)
-            .await
-            .into_iter()
-            .map(|member| member.name)
-            .collect();
+        start_together(&mut members);
+        let listed = Caller::to(&members[0].client_url).await.members(true).await;
+        let names: Vec<String> = listed.into_iter().map(|member| member.name).collect();
         assert!(names.len() == 2 && !names.contains(&"foreign".to_owned()), "{kind}: {names:?}");
         assert!(!foreign_member.process.log_text().contains("ready to serve"), "{kind}");
         foreign_member.process.kill().unwrap();
@@ -163,9 +143,7 @@ fn systemd_is_notified() {
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let mut member = configure_member(programs::server(), dir.path(), "m", &[]);
-    member.process = member
-        .process
+    let mut member = configure_member(programs::server(), dir.path(), "m", &[])
         .with_variable("NOTIFY_SOCKET", &path.to_string_lossy())
         .with_variable("WATCHDOG_USEC", "200000");
     let receive_notification = || {
@@ -206,15 +184,9 @@ async fn discovery_through_dns() {
             .with_leading_arguments(&dns.arguments(programs::server()))
             .with_flag("listen-peer-urls", format!("http://127.0.0.1:{}", peers[n]))
             .with_flag("discovery-srv", "quorate.test")
-            .process
     };
-    let mut members: Vec<Process> = (0..3).map(member).collect();
-    for member in &mut members {
-        member.start().unwrap();
-    }
-    for member in &mut members {
-        member.wait_ready(TIMEOUT).unwrap();
-    }
+    let mut members: Vec<Member> = (0..3).map(member).collect();
+    start_together(&mut members);
     let first = Caller::to(&format!("http://127.0.0.1:{}", clients[0])).await;
     first.put("k", "v").await.unwrap();
     assert_eq!(first.members(true).await.len(), 3);

@@ -1,24 +1,14 @@
 //! Compares automatic compaction with etcd 3.7.4: which revision is compacted, and when.
 
 use super::fixture::{Caller, TIMEOUT};
+use crate::common::servers::launch_both;
 use quorate_proto::etcdserverpb as pb;
-use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::wait::{Polling, until};
-use testbed::{Cluster, Version, programs, reference};
 
 const RETENTION: Duration = Duration::from_secs(4);
 /// The number of compactions to observe.
 const COMPACTIONS: usize = 3;
-
-/// Both programs, one member each.
-fn both(dir: &Path, flags: &[&str]) -> [(&'static str, Cluster); 2] {
-    let etcd = reference(Version::V3_7_4, "etcd");
-    [
-        ("ours", Cluster::launch(programs::server(), &dir.join("ours"), 1, flags)),
-        ("etcd", Cluster::launch(&etcd, &dir.join("etcd"), 1, flags)),
-    ]
-}
 
 /// Whether reads at this revision fail as compacted.
 async fn is_compacted(caller: &Caller, revision: i64) -> bool {
@@ -71,7 +61,8 @@ async fn watch_periodic(kind: &str, caller: &Caller) -> Vec<(Duration, Duration)
 async fn periodic_compaction_keeps_the_retention_as_etcd_does() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--auto-compaction-mode=periodic", "--auto-compaction-retention=4s"];
-    let clusters = both(dir.path(), &flags);
+    let [ours, etcd] = launch_both(dir.path(), 1, &flags);
+    let clusters = [("ours", ours), ("etcd", etcd)];
     let watched = clusters.iter().map(|(kind, cluster)| async move {
         let caller = Caller::to(&cluster.client_urls()[0]).await;
         for (age, since) in watch_periodic(kind, &caller).await {
@@ -88,7 +79,8 @@ async fn periodic_compaction_keeps_the_retention_as_etcd_does() {
 async fn revision_compaction_keeps_what_etcds_keeps() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--auto-compaction-mode=revision", "--auto-compaction-retention=100"];
-    let clusters = both(dir.path(), &flags);
+    let [ours, etcd] = launch_both(dir.path(), 1, &flags);
+    let clusters = [("ours", ours), ("etcd", etcd)];
     let mut callers = Vec::new();
     for (kind, cluster) in &clusters {
         let caller = Caller::to(&cluster.client_urls()[0]).await;

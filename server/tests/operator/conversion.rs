@@ -1,6 +1,6 @@
 //! `--storage-layout` converts only to a value log. `released` tests that the conversion keeps the data.
 
-use super::fixture::{Caller, TIMEOUT, with_layout};
+use super::fixture::{Caller, TIMEOUT, failed_start, with_layout};
 use quorate_storage::ValueLayout;
 
 #[tokio::test]
@@ -17,7 +17,6 @@ async fn a_database_is_converted_to_a_value_log_but_not_back() {
 
     member.stop(TIMEOUT).unwrap();
     member.add_argument("--storage-layout=inline");
-    member.start().unwrap();
-    let refusal = member.wait_ready(TIMEOUT).unwrap_err().to_string();
+    let refusal = failed_start(member);
     assert!(refusal.contains("expected one of auto, value-log"), "{refusal}");
 }

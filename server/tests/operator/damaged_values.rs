@@ -1,6 +1,8 @@
 //! A member whose value log is damaged never serves the damaged value, and never keeps running as if it were healthy.
 
-use super::fixture::{Caller, TIMEOUT, ours};
+use super::fixture::{Caller, TIMEOUT, failed_start};
+use crate::common::requests::range;
+use crate::common::servers::ours;
 use quorate_proto::etcdserverpb as pb;
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -15,9 +17,7 @@ async fn damaged_member(dir: &Path) -> (Cluster, Caller) {
     let cluster = ours(dir, 1, &[]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
     // More than a snapshot stream buffers, so that the damage is found mid-stream.
-    for n in 0..100 {
-        caller.put(&format!("k{n}"), vec![0; 30_000]).await.unwrap();
-    }
+    caller.put_keys("k", 100, vec![0; 30_000]).await;
     caller.put("victim", MARKER).await.unwrap();
     // A physical compaction flushes the database.
     caller.kv().compact(pb::CompactionRequest { revision: 2, physical: true }).await.unwrap();
@@ -38,8 +38,7 @@ async fn assert_stops_and_stays_down(mut cluster: Cluster) {
         "{log}"
     );
     assert!(!log.contains("value that rots"), "the value was logged: {log}");
-    process.start().unwrap();
-    let refusal = process.wait_ready(TIMEOUT).unwrap_err().to_string();
+    let refusal = failed_start(process);
     assert!(refusal.contains("wrong checksum for revision 102"), "{refusal}");
 }
 
@@ -47,9 +46,8 @@ async fn assert_stops_and_stays_down(mut cluster: Cluster) {
 async fn a_range_fails_and_stops_the_member() {
     let dir = tempfile::tempdir().unwrap();
     let (cluster, caller) = damaged_member(dir.path()).await;
-    let get = |key: &'static str| pb::RangeRequest { key: key.into(), ..Default::default() };
-    caller.kv().range(get("k7")).await.unwrap();
-    let failure = caller.kv().range(get("victim")).await.unwrap_err();
+    caller.kv().range(range("k7", "")).await.unwrap();
+    let failure = caller.kv().range(range("victim", "")).await.unwrap_err();
     let is_dropped = std::error::Error::source(&failure).is_some();
     assert!(is_dropped || failure.code() == tonic::Code::Unavailable, "{failure}");
     assert_stops_and_stays_down(cluster).await;

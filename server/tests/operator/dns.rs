@@ -2,6 +2,7 @@
 //! requires root.
 
 use super::fixture::{Caller, POLLING, TIMEOUT};
+use crate::common::servers::curl_as;
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -81,11 +82,16 @@ impl Network {
         members
     }
 
+    /// A tool that uses this DNS server.
+    fn command(&self, tool: &Path) -> Command {
+        let mut command = Command::new("unshare");
+        command.args(self.dns.arguments(tool)).current_dir(&self.dir);
+        command
+    }
+
     /// Runs a tool with this DNS server, and returns whether it succeeded, and its standard error.
     fn run(&self, tool: &Path, line: &str) -> (bool, String) {
-        let mut command = Command::new("unshare");
-        command.args(self.dns.arguments(tool)).args(line.split(' ')).current_dir(&self.dir);
-        let output = command.output().unwrap();
+        let output = self.command(tool).args(line.split(' ')).output().unwrap();
         (output.status.success(), String::from_utf8(output.stderr).unwrap())
     }
 
@@ -116,10 +122,9 @@ fn every_ptr_record_counts() {
         let is_accepted = |zone: &str| {
             let names = &[&*format!("*.{zone}.quorate.test")];
             let pair = pki.issue(&Leaf { file: zone, names, ..Leaf::default() }).unwrap();
-            let mut curl = Command::new("curl");
+            let mut curl = curl_as(&pair, &pki);
             curl.args(["-sf", "--http1.1", "--max-time", "60", &format!("{url}/members")]);
-            curl.arg("--cacert").arg(pki.ca()).arg("--cert").arg(&pair.cert);
-            curl.arg("--key").arg(&pair.key).output().unwrap().status.success()
+            curl.output().unwrap().status.success()
         };
         let accepted = ["first", "second", "other", "third"].map(is_accepted);
         assert_eq!(accepted, [true, true, false, true], "{}", member.log_end());
@@ -168,12 +173,8 @@ fn doctor_reports_a_name_that_fails_while_its_member_serves() {
     let _member = member.single_node().with_flag("advertise-client-urls", &name).started();
     network.dns.set_empty(true);
     for (endpoints, is_reported) in [(format!("{name},{address}"), true), (address, false)] {
-        let mut doctor = Command::new("unshare");
-        doctor.args(network.dns.arguments(programs::quorate())).args([
-            "doctor",
-            "--endpoints",
-            &endpoints,
-        ]);
+        let mut doctor = network.command(programs::quorate());
+        doctor.args(["doctor", "--endpoints", &endpoints]);
         let report = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
         assert_eq!(report.contains("host name does not resolve"), is_reported, "{report}");
     }
@@ -291,8 +292,7 @@ async fn restore_compares_peer_urls_by_address() {
     let mut save = Command::new(reference(Version::V3_7_4, "etcdctl"));
     save.args(["--endpoints", &network.client_url(0), "snapshot", "save", "backup.db"]);
     assert!(save.env_clear().current_dir(&network.dir).output().unwrap().status.success());
-    let mut restore = Command::new("unshare");
-    restore.args(network.dns.arguments(&network.program)).current_dir(&network.dir);
+    let mut restore = network.command(&network.program);
     restore.args(["restore", "backup.db", "--name=m0", "--initial-cluster", &cluster]);
     restore.args(["--bump-revision=1_000", "--mark-compacted=true"]);
     let output = restore.args(["--initial-advertise-peer-urls", &url]).output().unwrap();

@@ -2,7 +2,7 @@
 //! be provoked are listed with the reason.
 
 use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, until_logged};
-use bytes::Bytes;
+use crate::common::requests::{always, b, put, range};
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
 use quorate_proto::etcdserverpb as pb;
@@ -38,69 +38,54 @@ const UNPROVOKABLE: &[(E, &str)] = &[
 /// Each expected error with the actual response.
 type Outcomes = Vec<(E, String)>;
 
-fn error_text<T>(answer: Result<T, Status>) -> String {
+fn outcome<T>(expected: E, answer: Result<T, Status>) -> (E, String) {
     match answer {
-        Ok(_) => "no error".to_owned(),
-        Err(status) => format!("{:?}: {}", status.code(), status.message()),
+        Ok(_) => (expected, "no error".to_owned()),
+        Err(status) => (expected, format!("{:?}: {}", status.code(), status.message())),
     }
 }
 
-fn b(text: &str) -> Bytes {
-    Bytes::copy_from_slice(text.as_bytes())
-}
-
-fn put(key: &str) -> pb::PutRequest {
-    pb::PutRequest { key: b(key), value: b("v"), ..Default::default() }
-}
-
-fn range(key: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: b(key), ..Default::default() }
-}
-
 fn puts(keys: impl IntoIterator<Item = String>) -> pb::TxnRequest {
-    let op = |key: String| pb::RequestOp { request: Some(Op::RequestPut(put(&key))) };
-    pb::TxnRequest { success: keys.into_iter().map(op).collect(), ..Default::default() }
+    always(keys.into_iter().map(|key| Op::RequestPut(put(&key, "v"))).collect())
 }
 
 async fn keys(on: &Caller) -> Outcomes {
     let mut kv = on.kv();
     let mut outcomes = Vec::new();
-    let empty = pb::PutRequest { value: b(""), ..put("missing") };
-    outcomes.push((E::EmptyKey, error_text(kv.range(range("")).await)));
-    let missing = pb::PutRequest { ignore_value: true, ..empty };
-    outcomes.push((E::KeyNotFound, error_text(kv.put(missing).await)));
-    let with_value = pb::PutRequest { ignore_value: true, ..put("k") };
-    outcomes.push((E::ValueProvided, error_text(kv.put(with_value).await)));
-    let with_lease = pb::PutRequest { ignore_lease: true, lease: 5, ..put("k") };
-    outcomes.push((E::LeaseProvided, error_text(kv.put(with_lease).await)));
+    outcomes.push(outcome(E::EmptyKey, kv.range(range("", "")).await));
+    let missing = pb::PutRequest { ignore_value: true, ..put("missing", "") };
+    outcomes.push(outcome(E::KeyNotFound, kv.put(missing).await));
+    let with_value = pb::PutRequest { ignore_value: true, ..put("k", "v") };
+    outcomes.push(outcome(E::ValueProvided, kv.put(with_value).await));
+    let with_lease = pb::PutRequest { ignore_lease: true, lease: 5, ..put("k", "v") };
+    outcomes.push(outcome(E::LeaseProvided, kv.put(with_lease).await));
     let many = puts((0..129).map(|n| n.to_string()));
-    outcomes.push((E::TooManyOps, error_text(kv.txn(many).await)));
+    outcomes.push(outcome(E::TooManyOps, kv.txn(many).await));
     let twice = puts(["a".to_owned(), "a".to_owned()]);
-    outcomes.push((E::DuplicateKey, error_text(kv.txn(twice).await)));
-    let mut old = Request::new(range("k"));
+    outcomes.push(outcome(E::DuplicateKey, kv.txn(twice).await));
+    let mut old = Request::new(range("k", ""));
     let version = MetadataValue::try_from(&b"\xff\xfe"[..]).unwrap();
     old.metadata_mut().insert("client-api-version", version);
-    outcomes.push((E::InvalidClientApiVersion, error_text(kv.range(old).await)));
-    let sorted = pb::RangeRequest { sort_order: 9, ..range("k") };
-    outcomes.push((E::InvalidSortOption, error_text(kv.range(sorted).await)));
+    outcomes.push(outcome(E::InvalidClientApiVersion, kv.range(old).await));
+    let sorted = pb::RangeRequest { sort_order: 9, ..range("k", "") };
+    outcomes.push(outcome(E::InvalidSortOption, kv.range(sorted).await));
     for _ in 0..5 {
-        kv.put(put("k")).await.unwrap();
+        kv.put(put("k", "v")).await.unwrap();
     }
     kv.compact(pb::CompactionRequest { revision: 4, physical: true }).await.unwrap();
-    let past = pb::RangeRequest { revision: 2, ..range("k") };
-    outcomes.push((E::Compacted, error_text(kv.range(past).await)));
-    let future = pb::RangeRequest { revision: 9999, ..range("k") };
-    outcomes.push((E::FutureRevision, error_text(kv.range(future).await)));
-    let large = pb::PutRequest { value: vec![b'x'; 1_600_000].into(), ..put("k") };
-    outcomes.push((E::RequestTooLarge, error_text(kv.put(large).await)));
-    let leased = pb::PutRequest { lease: 999, ..put("k") };
-    outcomes.push((E::LeaseNotFound, error_text(kv.put(leased).await)));
+    let past = pb::RangeRequest { revision: 2, ..range("k", "") };
+    outcomes.push(outcome(E::Compacted, kv.range(past).await));
+    let future = pb::RangeRequest { revision: 9999, ..range("k", "") };
+    outcomes.push(outcome(E::FutureRevision, kv.range(future).await));
+    let large = pb::PutRequest { value: vec![b'x'; 1_600_000].into(), ..put("k", "v") };
+    outcomes.push(outcome(E::RequestTooLarge, kv.put(large).await));
+    let leased = pb::PutRequest { lease: 999, ..put("k", "v") };
+    outcomes.push(outcome(E::LeaseNotFound, kv.put(leased).await));
     let mut lease = LeaseClient::new(on.0.clone());
     let grant = |id, ttl| pb::LeaseGrantRequest { id, ttl };
     lease.lease_grant(grant(7, 100)).await.unwrap();
-    outcomes.push((E::LeaseExists, error_text(lease.lease_grant(grant(7, 100)).await)));
-    outcomes
-        .push((E::LeaseTtlTooLarge, error_text(lease.lease_grant(grant(8, 9_000_000_001)).await)));
+    outcomes.push(outcome(E::LeaseExists, lease.lease_grant(grant(7, 100)).await));
+    outcomes.push(outcome(E::LeaseTtlTooLarge, lease.lease_grant(grant(8, 9_000_000_001)).await));
     outcomes
 }
 
@@ -110,11 +95,11 @@ async fn maintenance_errors(on: &Caller) -> Outcomes {
     let alarm = |action, alarm| pb::AlarmRequest { action, member_id: 77, alarm };
     for (kind, error) in [(1, E::NoSpace), (2, E::CorruptCluster)] {
         maintenance.alarm(alarm(1, kind)).await.unwrap();
-        outcomes.push((error, error_text(on.kv().put(put("k")).await)));
+        outcomes.push(outcome(error, on.kv().put(put("k", "v")).await));
         maintenance.alarm(alarm(2, kind)).await.unwrap();
     }
     let to = |target_id| pb::MoveLeaderRequest { target_id };
-    outcomes.push((E::BadLeaderTransferee, error_text(maintenance.move_leader(to(99)).await)));
+    outcomes.push(outcome(E::BadLeaderTransferee, maintenance.move_leader(to(99)).await));
     until("the cluster version", POLLING, async || {
         let version = pb::DowngradeRequest { action: 0, version: "3.6".to_owned() };
         on.maintenance().downgrade(version).await
@@ -127,7 +112,7 @@ async fn maintenance_errors(on: &Caller) -> Outcomes {
         (1, "3.6", E::DowngradeInProgress),
     ] {
         let request = pb::DowngradeRequest { action, version: version.to_owned() };
-        outcomes.push((error, error_text(maintenance.downgrade(request).await)));
+        outcomes.push(outcome(error, maintenance.downgrade(request).await));
     }
     outcomes
 }
@@ -142,19 +127,18 @@ async fn members(on: &Caller) -> Outcomes {
     };
     let remove = |id| pb::MemberRemoveRequest { id };
     let promote = |id| pb::MemberPromoteRequest { id };
-    outcomes.push((E::MemberBadUrls, error_text(cluster.member_add(add("x", false)).await)));
+    outcomes.push(outcome(E::MemberBadUrls, cluster.member_add(add("x", false)).await));
     let taken = add(&first.peer_ur_ls[0], false);
-    outcomes.push((E::PeerUrlExists, error_text(cluster.member_add(taken).await)));
-    outcomes.push((E::MemberNotFound, error_text(cluster.member_remove(remove(99)).await)));
+    outcomes.push(outcome(E::PeerUrlExists, cluster.member_add(taken).await));
+    outcomes.push(outcome(E::MemberNotFound, cluster.member_remove(remove(99)).await));
     let last = remove(first.id);
-    outcomes.push((E::MemberNotEnoughStarted, error_text(cluster.member_remove(last).await)));
-    outcomes
-        .push((E::MemberNotLearner, error_text(cluster.member_promote(promote(first.id)).await)));
+    outcomes.push(outcome(E::MemberNotEnoughStarted, cluster.member_remove(last).await));
+    outcomes.push(outcome(E::MemberNotLearner, cluster.member_promote(promote(first.id)).await));
     let learner = cluster.member_add(add("http://127.0.0.1:9", true)).await.unwrap();
     let id = learner.into_inner().member.unwrap().id;
-    outcomes.push((E::LearnerNotReady, error_text(cluster.member_promote(promote(id)).await)));
+    outcomes.push(outcome(E::LearnerNotReady, cluster.member_promote(promote(id)).await));
     let second = cluster.member_add(add("http://127.0.0.1:10", true)).await;
-    outcomes.push((E::TooManyLearners, error_text(second)));
+    outcomes.push(outcome(E::TooManyLearners, second));
     cluster.member_remove(remove(id)).await.unwrap();
     outcomes
 }
@@ -162,28 +146,26 @@ async fn members(on: &Caller) -> Outcomes {
 async fn learner(on: &Caller, program: &Path, dir: &Path) -> Outcomes {
     let first = on.members(true).await.remove(0);
     let second = configure_member(program, dir, "learner", &[]);
-    let peer_ur_ls = vec![second.peer_url.clone()];
-    let added = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
-    on.cluster().member_add(added).await.unwrap();
+    on.add_learner(&second.peer_url).await;
     let initial = format!("{}={},learner={}", first.name, first.peer_ur_ls[0], second.peer_url);
     let mut second = second.joining(&initial);
     second.process.start_and_wait(TIMEOUT).unwrap();
     let learner = Caller::to(&second.client_url).await;
-    let serializable = pb::RangeRequest { serializable: true, ..range("k") };
+    let serializable = pb::RangeRequest { serializable: true, ..range("k", "") };
     let health = tonic_health::pb::HealthCheckRequest::default();
     let mut doctor = tonic_health::pb::health_client::HealthClient::new(learner.0.clone());
     let list = pb::MemberListRequest { linearizable: false };
     let error = E::NotSupportedForLearner;
     vec![
-        (error, error_text(learner.kv().put(put("k")).await)),
-        (error, error_text(learner.kv().range(range("k")).await)),
-        (error, error_text(learner.kv().range(serializable.clone()).await)),
-        (error, error_text(learner.kv().range_stream(serializable).await)),
-        (error, error_text(learner.maintenance().status(pb::StatusRequest {}).await)),
-        (error, error_text(learner.maintenance().hash_kv(pb::HashKvRequest { revision: 0 }).await)),
-        (error, error_text(learner.maintenance().snapshot(pb::SnapshotRequest {}).await)),
-        (error, error_text(learner.cluster().member_list(list).await)),
-        (error, error_text(doctor.check(health).await)),
+        outcome(error, learner.kv().put(put("k", "v")).await),
+        outcome(error, learner.kv().range(range("k", "")).await),
+        outcome(error, learner.kv().range(serializable.clone()).await),
+        outcome(error, learner.kv().range_stream(serializable).await),
+        outcome(error, learner.maintenance().status(pb::StatusRequest {}).await),
+        outcome(error, learner.maintenance().hash_kv(pb::HashKvRequest { revision: 0 }).await),
+        outcome(error, learner.maintenance().snapshot(pb::SnapshotRequest {}).await),
+        outcome(error, learner.cluster().member_list(list).await),
+        outcome(error, doctor.check(health).await),
     ]
 }
 
@@ -231,37 +213,29 @@ async fn permission_errors(on: &Caller) -> Outcomes {
     let mut outcomes = Vec::new();
     let mut session = AuthSession { client: AuthClient::new(on.0.clone()), token: None };
     let enable = pb::AuthEnableRequest {};
-    outcomes.push((E::AuthenticationIsNotEnabled, error_text(session.log_in("root", "p").await)));
-    outcomes.push((E::RootUserDoesNotExist, error_text(session.client.auth_enable(enable).await)));
+    outcomes.push(outcome(E::AuthenticationIsNotEnabled, session.log_in("root", "p").await));
+    outcomes.push(outcome(E::RootUserDoesNotExist, session.client.auth_enable(enable).await));
     session.client.user_add(user("root")).await.unwrap();
-    outcomes.push((
-        E::RootUserDoesNotHaveRootRole,
-        error_text(session.client.auth_enable(enable).await),
-    ));
     outcomes
-        .push((E::UserNameAlreadyExists, error_text(session.client.user_add(user("root")).await)));
-    outcomes.push((E::UserNameIsEmpty, error_text(session.client.user_add(user("")).await)));
+        .push(outcome(E::RootUserDoesNotHaveRootRole, session.client.auth_enable(enable).await));
+    outcomes.push(outcome(E::UserNameAlreadyExists, session.client.user_add(user("root")).await));
+    outcomes.push(outcome(E::UserNameIsEmpty, session.client.user_add(user("")).await));
     let unknown = pb::AuthUserGetRequest { name: "nobody".to_owned() };
-    outcomes.push((E::UserNameNotFound, error_text(session.client.user_get(unknown).await)));
+    outcomes.push(outcome(E::UserNameNotFound, session.client.user_get(unknown).await));
     session.client.role_add(role("r")).await.unwrap();
-    outcomes.push((E::RoleNameAlreadyExists, error_text(session.client.role_add(role("r")).await)));
-    outcomes.push((E::RoleNameIsEmpty, error_text(session.client.role_add(role("")).await)));
+    outcomes.push(outcome(E::RoleNameAlreadyExists, session.client.role_add(role("r")).await));
+    outcomes.push(outcome(E::RoleNameIsEmpty, session.client.role_add(role("")).await));
     let unknown = pb::AuthRoleGetRequest { role: "none".to_owned() };
-    outcomes.push((E::RoleNameNotFound, error_text(session.client.role_get(unknown).await)));
+    outcomes.push(outcome(E::RoleNameNotFound, session.client.role_get(unknown).await));
     let bare = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm: None };
-    outcomes.push((
-        E::PermissionNotGiven,
-        error_text(session.client.role_grant_permission(bare).await),
-    ));
+    outcomes.push(outcome(E::PermissionNotGiven, session.client.role_grant_permission(bare).await));
     let revoke = pb::AuthUserRevokeRoleRequest { name: "root".to_owned(), role: "r".to_owned() };
-    outcomes.push((
-        E::RoleIsNotGrantedToTheUser,
-        error_text(session.client.user_revoke_role(revoke).await),
-    ));
+    outcomes
+        .push(outcome(E::RoleIsNotGrantedToTheUser, session.client.user_revoke_role(revoke).await));
     let revoke =
         pb::AuthRoleRevokePermissionRequest { role: "r".to_owned(), key: b("k"), range_end: b("") };
     let revoked = session.client.role_revoke_permission(revoke).await;
-    outcomes.push((E::PermissionIsNotGrantedToTheRole, error_text(revoked)));
+    outcomes.push(outcome(E::PermissionIsNotGrantedToTheRole, revoked));
     session.client.role_add(role("root")).await.unwrap();
     session.client.user_grant_role(grant("root", "root")).await.unwrap();
     session.client.user_add(user("u")).await.unwrap();
@@ -270,14 +244,14 @@ async fn permission_errors(on: &Caller) -> Outcomes {
     let read = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm };
     session.client.role_grant_permission(read).await.unwrap();
     session.client.auth_enable(enable).await.unwrap();
-    outcomes.push((E::AuthFailed, error_text(session.log_in("u", "wrong").await)));
+    outcomes.push(outcome(E::AuthFailed, session.log_in("u", "wrong").await));
     session.log_in("u", "p").await.unwrap();
-    outcomes.push((E::PermissionDenied, error_text(on.kv().put(session.ask(put("k"))).await)));
+    outcomes.push(outcome(E::PermissionDenied, on.kv().put(session.ask(put("k", "v"))).await));
     session.token = Some("nonsense.1".to_owned());
-    outcomes.push((E::InvalidAuthToken, error_text(on.kv().put(session.ask(put("k"))).await)));
+    outcomes.push(outcome(E::InvalidAuthToken, on.kv().put(session.ask(put("k", "v"))).await));
     session.log_in("root", "p").await.unwrap();
     let delete = session.ask(pb::AuthUserDeleteRequest { name: "root".to_owned() });
-    outcomes.push((E::InvalidAuthManagement, error_text(session.client.user_delete(delete).await)));
+    outcomes.push(outcome(E::InvalidAuthManagement, session.client.user_delete(delete).await));
     outcomes
 }
 
@@ -296,7 +270,7 @@ async fn quorum(program: &Path, dir: &Path) -> Outcomes {
     let (survivor, dying) = (&following[0].1, following[1].0);
     let leading = 3 - following[0].0 - dying;
     let to = pb::MoveLeaderRequest { target_id: 99 };
-    outcomes.push((E::NotLeader, error_text(survivor.maintenance().move_leader(to).await)));
+    outcomes.push(outcome(E::NotLeader, survivor.maintenance().move_leader(to).await));
     // If the members have been connected for five seconds, the addition is accepted until the leader notices the kill.
     until_logged(&cluster.members[leading].process, "peer became active", 2).await;
     cluster.members[dying].process.kill().unwrap();
@@ -306,16 +280,16 @@ async fn quorum(program: &Path, dir: &Path) -> Outcomes {
         peer_ur_ls: vec!["http://127.0.0.1:9".to_owned()],
         is_learner: false,
     };
-    outcomes.push((E::UnhealthyCluster, error_text(leader.cluster().member_add(add).await)));
+    outcomes.push(outcome(E::UnhealthyCluster, leader.cluster().member_add(add).await));
     cluster.members[leading].process.kill().unwrap();
     until("the end of leadership", POLLING, async || survivor.status().await.leader == 0).await;
     let mut led = Request::new(pb::StatusRequest {});
     led.metadata_mut().insert("hasleader", "true".parse().unwrap());
-    outcomes.push((E::NoLeader, error_text(survivor.maintenance().status(led).await)));
+    outcomes.push(outcome(E::NoLeader, survivor.maintenance().status(led).await));
     // Wait until the timeout is no longer attributed to the leader's failure.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let list = pb::MemberListRequest { linearizable: true };
-    outcomes.push((E::Timeout, error_text(survivor.cluster().member_list(list).await)));
+    outcomes.push(outcome(E::Timeout, survivor.cluster().member_list(list).await));
     outcomes
 }
 

@@ -1,5 +1,7 @@
 //! The fixture for operator tests: Quorate or etcd members with custom flags, and a client.
 
+use crate::common::requests::download;
+use crate::common::servers::ours;
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
@@ -9,16 +11,12 @@ use quorate_storage::{Backend, BackendOptions, ValueLayout};
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, until};
-use testbed::{Cluster, Member, Process, free_ports, programs};
+use testbed::{Cluster, Member, Process, free_ports};
 use tonic::transport::Channel;
 
 /// Timeout for any single step on a loaded host.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 pub const POLLING: Polling = Polling::new(TIMEOUT).every_ms(50);
-
-pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    Cluster::launch(programs::server(), dir, members, extra)
-}
 
 /// One member whose database has this layout. A server creates no inline database, but may inherit one.
 pub fn with_layout(dir: &Path, layout: ValueLayout, extra: &[&str]) -> Cluster {
@@ -80,6 +78,23 @@ impl Caller {
         self.kv().put(request).await.map(drop)
     }
 
+    /// Writes the keys `{prefix}0`, `{prefix}1` and so on.
+    pub async fn put_keys(&self, prefix: &str, count: usize, value: impl Into<Bytes>) {
+        let value: Bytes = value.into();
+        for n in 0..count {
+            self.put(&format!("{prefix}{n}"), value.clone()).await.unwrap();
+        }
+    }
+
+    pub async fn snapshot(&self) -> Vec<u8> {
+        download(self.maintenance().snapshot(pb::SnapshotRequest {}).await.unwrap()).await
+    }
+
+    pub async fn add_learner(&self, peer_url: &str) {
+        let add = pb::MemberAddRequest { peer_ur_ls: vec![peer_url.to_owned()], is_learner: true };
+        self.cluster().member_add(add).await.unwrap();
+    }
+
     pub async fn status(&self) -> pb::StatusResponse {
         self.maintenance().status(pb::StatusRequest {}).await.unwrap().into_inner()
     }
@@ -93,6 +108,21 @@ impl Caller {
         let answer = self.maintenance().alarm(pb::AlarmRequest::default()).await;
         answer.map(|answer| answer.into_inner().alarms).unwrap_or_default()
     }
+}
+
+/// Starts members that need each other for quorum, and waits until all are ready.
+pub fn start_together(members: &mut [Member]) {
+    members.iter_mut().for_each(Member::start);
+    for member in members {
+        member.process.wait_ready(TIMEOUT).unwrap();
+    }
+}
+
+/// Starts a member that must not become ready, and returns why, with the end of its log.
+#[track_caller]
+pub fn failed_start(process: &mut Process) -> String {
+    process.start().unwrap();
+    process.wait_ready(TIMEOUT).expect_err("the member started").to_string()
 }
 
 /// Waits until the process has logged `text` at least `count` times since its last start.

@@ -66,11 +66,7 @@ async fn force_new_cluster_keeps_data_and_ids() {
         );
         assert_eq!(value_of(&caller, "kept").await.as_deref(), Some(&b"yes"[..]), "{kind}");
         caller.put("new", "too").await.unwrap();
-        let add = pb::MemberAddRequest {
-            peer_ur_ls: vec!["http://127.0.0.1:1".to_owned()],
-            is_learner: true,
-        };
-        caller.cluster().member_add(add).await.unwrap();
+        caller.add_learner("http://127.0.0.1:1").await;
         survivor.stop(TIMEOUT).unwrap();
         survivor.add_argument("--force-new-cluster=false");
         survivor.start_and_wait(TIMEOUT).unwrap();

@@ -1,37 +1,26 @@
 //! A member with missing files, or with a snapshot copied into its directory, serves all of its data or does not start.
 
-use super::fixture::{Caller, TIMEOUT, configure_member, ours, until_logged};
+use super::fixture::{Caller, TIMEOUT, configure_member, failed_start, until_logged};
+use crate::common::files::tree;
+use crate::common::servers::{ours, restore};
 use quorate_proto::etcdserverpb as pb;
 use quorate_server::storage::{Backend, BackendOptions};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use testbed::{Member, Process, programs};
 
 const NEEDS_DATABASE: &str = "requires a database at entry";
 const NEEDS_RESTORE: &str = "quorate-server restore";
 
-/// Every path under `dir`, with the contents of the files.
-fn tree(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let mut all = Vec::new();
-    for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.is_dir() {
-            all.extend(tree(&path));
-        }
-        all.push((path.clone(), fs::read(path).unwrap_or_default()));
-    }
-    all.sort();
-    all
-}
-
 fn assert_refuses(process: &mut Process, expected: &str) {
-    process.start().unwrap();
-    let refusal = process.wait_ready(TIMEOUT).expect_err("the member started").to_string();
+    let refusal = failed_start(process);
     assert!(refusal.contains(expected) && refusal.contains("aside"), "{refusal}");
 }
 
 fn assert_refuses_unchanged(process: &mut Process, data: &Path, expected: &str) {
     let before = tree(data);
+    assert!(!before.is_empty(), "{} is missing or empty", data.display());
     assert_refuses(process, expected);
     assert!(before == tree(data), "the data directory has changed");
 }
@@ -43,34 +32,15 @@ async fn assert_serves(process: &mut Process, url: &str, keys: i64) {
     process.stop(TIMEOUT).unwrap();
 }
 
-async fn put_keys(caller: &Caller, prefix: &str, count: usize) {
-    for n in 0..count {
-        caller.put(&format!("{prefix}{n}"), "v").await.unwrap();
-    }
-}
-
-async fn snapshot(caller: &Caller) -> Vec<u8> {
-    let stream = caller.maintenance().snapshot(pb::SnapshotRequest {}).await;
-    let (mut stream, mut file) = (stream.unwrap().into_inner(), Vec::new());
-    while let Some(chunk) = stream.message().await.unwrap() {
-        file.extend_from_slice(&chunk.blob);
-    }
-    file
-}
-
 /// A single-node cluster in `dir/restored`, restored from a snapshot with three keys. It has not run yet.
 async fn restored(dir: &Path) -> Member {
     let source = ours(dir, 1, &[]);
     let caller = Caller::to(&source.client_urls()[0]).await;
-    put_keys(&caller, "old", 3).await;
+    caller.put_keys("old", 3, "v").await;
     let file = dir.join("backup.db");
-    fs::write(&file, snapshot(&caller).await).unwrap();
+    fs::write(&file, caller.snapshot().await).unwrap();
     let node = configure_member(programs::server(), dir, "restored", &[]);
-    let cluster = format!("--initial-cluster=restored={}", node.peer_url);
-    let mut restore = Command::new(programs::server());
-    restore.arg("restore").arg(&file).arg("--data-dir").arg(dir.join("restored"));
-    restore.args(["--name=restored", &cluster, "--initial-advertise-peer-urls", &node.peer_url]);
-    assert!(restore.status().unwrap().success());
+    restore(Command::new(programs::server()).arg("restore"), &file, &node);
     node.single_node()
 }
 
@@ -121,8 +91,7 @@ async fn a_member_that_joined_with_a_snapshot_needs_its_database() {
     let mut first = restored(dir.path()).await;
     first.process.start_and_wait(TIMEOUT).unwrap();
     let node = configure_member(programs::server(), dir.path(), "joined", &[]);
-    let add = pb::MemberAddRequest { peer_ur_ls: vec![node.peer_url.clone()], is_learner: true };
-    Caller::to(&first.client_url).await.cluster().member_add(add).await.unwrap();
+    Caller::to(&first.client_url).await.add_learner(&node.peer_url).await;
     let initial = format!("restored={},joined={}", first.peer_url, node.peer_url);
     let mut node = node.joining(&initial);
     let (process, data) = (&mut node.process, dir.path().join("joined"));
@@ -140,7 +109,7 @@ async fn a_complete_wal_rebuilds_the_database() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = ours(dir.path(), 1, &["--snapshot-count=5", "--snapshot-catchup-entries=2"]);
     let url = cluster.client_urls()[0].clone();
-    put_keys(&Caller::to(&url).await, "k", 30).await;
+    Caller::to(&url).await.put_keys("k", 30, "v").await;
     let process = &mut cluster.members[0].process;
     process.stop(TIMEOUT).unwrap();
     fs::remove_dir_all(dir.path().join("m1/member/snap")).unwrap();
@@ -154,10 +123,10 @@ async fn a_copied_snapshot_is_not_ignored() {
     let mut cluster = ours(dir.path(), 1, &[]);
     let url = cluster.client_urls()[0].clone();
     let caller = Caller::to(&url).await;
-    let without_keys = snapshot(&caller).await;
-    put_keys(&caller, "old", 3).await;
-    let backup = snapshot(&caller).await;
-    put_keys(&caller, "new", 2).await;
+    let without_keys = caller.snapshot().await;
+    caller.put_keys("old", 3, "v").await;
+    let backup = caller.snapshot().await;
+    caller.put_keys("new", 2, "v").await;
     let (process, data) = (&mut cluster.members[0].process, dir.path().join("m1"));
     process.stop(TIMEOUT).unwrap();
     let copy = data.join("member/snap/db");
@@ -177,7 +146,7 @@ async fn a_copied_snapshot_is_not_ignored() {
 async fn the_initial_check_reports_that_no_peer_was_compared() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = ours(dir.path(), 2, &["--election-timeout=3000"]);
-    put_keys(&Caller::to(&cluster.client_urls()[0]).await, "k", 2).await;
+    Caller::to(&cluster.client_urls()[0]).await.put_keys("k", 2, "v").await;
     cluster.members[1].process.kill().unwrap();
     let process = &mut cluster.members[0].process;
     process.stop(TIMEOUT).unwrap();

@@ -1,7 +1,8 @@
 //! A member keeps serving during defragmentation, and during a flood of large responses.
 
-use super::fixture::{Caller, TIMEOUT, ours, until_logged};
+use super::fixture::{Caller, TIMEOUT, until_logged};
 use super::probes::page;
+use crate::common::servers::ours;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use quorate_proto::etcdserverpb as pb;
@@ -81,9 +82,7 @@ async fn an_abandoned_defragmentation_is_reported_as_finished() {
     let cluster = ours(dir.path(), 1, &[]);
     let (url, process) = (&cluster.client_urls()[0], &cluster.members[0].process);
     let caller = Caller::to(url).await;
-    for n in 0..2000 {
-        caller.put(&format!("key{n}"), vec![b'x'; 10 << 10]).await.unwrap();
-    }
+    caller.put_keys("key", 2000, vec![b'x'; 10 << 10]).await;
     let mut maintenance = caller.maintenance();
     tokio::select! {
         _ = maintenance.defragment(pb::DefragmentRequest {}) => {}

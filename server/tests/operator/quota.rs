@@ -1,10 +1,12 @@
 //! A quota holds as much data as in etcd, for any value size, and the database sizes mean the same.
 
-use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, ours, with_layout};
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, with_layout};
+use crate::common::requests::{always, delete, put};
+use crate::common::servers::{ours, restore};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
+use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_storage::ValueLayout;
-use std::io::Write as _;
 use std::process::Command;
 use testbed::wait::until;
 use testbed::{Cluster, Version, programs, reference, thorough};
@@ -14,24 +16,17 @@ const QUOTA: &str = "--quota-backend-bytes=16777216";
 /// Unflushed writes do not count against the quota, so batches of one make the result deterministic.
 const FLUSH_EVERY_WRITE: &str = "--backend-batch-limit=1";
 
-fn put(key: String, value: Bytes) -> pb::RequestOp {
-    let put = pb::PutRequest { key: key.into(), value, ..Default::default() };
-    pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
-}
-
 /// The number of values of this size that fit before NOSPACE, with `batch` in each transaction. Also checks that delete-only
 /// transactions still work then, because Kubernetes deletes only through transactions.
 async fn capacity(url: &str, value: usize, batch: usize) -> usize {
     let (caller, value) = (Caller::to(url).await, Bytes::from(vec![b'x'; value]));
     for n in (0..10_000).step_by(batch) {
-        let success = (n..n + batch).map(|n| put(format!("big{n}"), value.clone())).collect();
-        if let Err(status) = caller.kv().txn(pb::TxnRequest { success, ..Default::default() }).await
-        {
+        let success =
+            (n..n + batch).map(|n| Op::RequestPut(put(&format!("big{n}"), &value))).collect();
+        if let Err(status) = caller.kv().txn(always(success)).await {
             assert_eq!(status.message(), "etcdserver: mvcc: database space exceeded");
-            let delete = pb::DeleteRangeRequest { key: "big0".into(), ..Default::default() };
-            let delete = pb::request_op::Request::RequestDeleteRange(delete);
-            let success = vec![pb::RequestOp { request: Some(delete) }];
-            caller.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap();
+            let success = vec![Op::RequestDeleteRange(delete("big0", ""))];
+            caller.kv().txn(always(success)).await.unwrap();
             return n;
         }
     }
@@ -72,25 +67,11 @@ async fn a_restored_database_fits() {
     let cluster = ours(&dir.path().join("first"), 1, &[QUOTA]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
     let value = Bytes::from(vec![b'x'; 267_000]);
-    for n in 0..45 {
-        caller.put(&format!("big{n}"), value.clone()).await.unwrap();
-    }
+    caller.put_keys("big", 45, value.clone()).await;
     let path = dir.path().join("snapshot");
-    let mut file = std::fs::File::create(&path).unwrap();
-    let answer = caller.maintenance().snapshot(pb::SnapshotRequest {}).await.unwrap();
-    let mut pieces = answer.into_inner();
-    while let Some(piece) = pieces.message().await.unwrap() {
-        file.write_all(&piece.blob).unwrap();
-    }
+    std::fs::write(&path, caller.snapshot().await).unwrap();
     let member = configure_member(programs::server(), dir.path(), "m1", &[QUOTA.to_owned()]);
-    let restored = Command::new(programs::server())
-        .args(["restore", path.to_str().unwrap(), "--name=m1"])
-        .arg(format!("--initial-cluster=m1={}", member.peer_url))
-        .arg(format!("--initial-advertise-peer-urls={}", member.peer_url))
-        .arg(format!("--data-dir={}", dir.path().join("m1").display()))
-        .output()
-        .unwrap();
-    assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+    restore(Command::new(programs::server()).arg("restore"), &path, &member);
     let mut member = member.single_node();
     member.process.start_and_wait(TIMEOUT).unwrap();
     let caller = Caller::to(&member.client_url).await;
@@ -103,9 +84,8 @@ async fn a_restored_database_fits() {
 /// Writes `n_txns` transactions of 100 values. Returns the status once it includes them.
 async fn fill(caller: &Caller, n_txns: usize, value: &[u8]) -> pb::StatusResponse {
     for txn in 0..n_txns {
-        let success =
-            (0..100).map(|n| put(format!("{txn}/{n}"), Bytes::copy_from_slice(value))).collect();
-        caller.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap();
+        let success = (0..100).map(|n| Op::RequestPut(put(&format!("{txn}/{n}"), value))).collect();
+        caller.kv().txn(always(success)).await.unwrap();
     }
     // Starting a snapshot flushes the database.
     let snapshot = caller.maintenance().snapshot(pb::SnapshotRequest {}).await.unwrap();

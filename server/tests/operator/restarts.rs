@@ -1,7 +1,8 @@
 //! What must survive a restart: the count towards a snapshot, a moved WAL, and the means to correct a peer URL.
 
-use super::fixture::{Caller, POLLING, TIMEOUT, ours, until_logged};
+use super::fixture::{Caller, POLLING, TIMEOUT, until_logged};
 use super::probes::page;
+use crate::common::servers::ours;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal::{Reader, Replay};
 use quorate_proto::etcdserverpb as pb;

@@ -1,7 +1,8 @@
 //! A member's safeguards: corruption checks, automatic recovery from NOSPACE, learner promotion, and downgrades as in etcd.
 
-use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, ours};
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, failed_start};
 use super::probes::page;
+use crate::common::servers::{launch_both, ours};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -10,7 +11,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::until;
-use testbed::{Cluster, Version, programs, reference};
+use testbed::{Cluster, programs};
 
 use prost::Message as _;
 
@@ -45,35 +46,41 @@ async fn id_once_caught_up(url: &str) -> u64 {
     response.into_inner().header.unwrap().member_id
 }
 
+/// Writes keys, stops the third member and changes one of its values. Returns a client of the first, and the third's ID.
+async fn damage_third_member(cluster: &mut Cluster) -> (Caller, u64) {
+    let caller = Caller::to(&cluster.members[0].client_url).await;
+    caller.put_keys("k", 20, "sound").await;
+    let third = &mut cluster.members[2];
+    let id = id_once_caught_up(&third.client_url).await;
+    third.process.stop(Duration::from_secs(20)).unwrap();
+    flip(&third.data_dir.join("member/snap/state"), "k7");
+    (caller, id)
+}
+
+/// Waits for an alarm, which must be CORRUPT for this member and no other.
+async fn assert_only_corrupt(caller: &Caller, member_id: u64) {
+    let alarms = until("the CORRUPT alarm", POLLING, async || {
+        Some(caller.alarms().await).filter(|alarms| !alarms.is_empty())
+    });
+    assert_eq!(alarms.await, [pb::AlarmMember { member_id, alarm: 2 }]);
+}
+
 /// A member that was corrupted while stopped does not start next to two healthy ones. With the startup check disabled, the
 /// leader detects it and raises CORRUPT for that member only, and writes are rejected.
 #[tokio::test]
 async fn damaged_data_is_found() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = ours(dir.path(), 3, &["--corrupt-check-time=500ms"]);
-    let urls = cluster.client_urls();
-    let caller = Caller::to(&urls[0]).await;
-    for n in 0..20 {
-        caller.put(&format!("k{n}"), "sound").await.unwrap();
-    }
-    let damaged = id_once_caught_up(&urls[2]).await;
-    cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
-    flip(&dir.path().join("m3/member/snap/state"), "k7");
+    let (caller, damaged) = damage_third_member(&mut cluster).await;
 
     let process = &mut cluster.members[2].process;
-    process.start().unwrap();
-    let refused = process.wait_ready(TIMEOUT).unwrap_err().to_string();
+    let refused = failed_start(process);
     assert!(refused.contains("found data inconsistency with peers"), "{refused}");
     assert!(refused.contains("exit status: 1"), "{refused}");
 
     process.add_argument("--feature-gates=InitialCorruptCheck=false");
     process.start().unwrap();
-    let caller = &caller;
-    let alarms = until("the CORRUPT alarm", POLLING, async || {
-        Some(caller.alarms().await).filter(|alarms| !alarms.is_empty())
-    });
-    let alarms = alarms.await;
-    assert_eq!(alarms, [pb::AlarmMember { member_id: damaged, alarm: 2 }]);
+    assert_only_corrupt(&caller, damaged).await;
     let status = caller.put("k", "v").await.unwrap_err();
     assert_eq!(
         (status.code(), status.message()),
@@ -93,22 +100,11 @@ async fn damaged_data_is_found_by_compactions() {
         "--feature-gates=InitialCorruptCheck=false,CompactHashCheck=true",
     ];
     let mut cluster = ours(dir.path(), 3, &flags);
-    let urls = cluster.client_urls();
-    let caller = Caller::to(&urls[0]).await;
-    for n in 0..20 {
-        caller.put(&format!("k{n}"), "sound").await.unwrap();
-    }
-    let damaged = id_once_caught_up(&urls[2]).await;
-    cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
-    flip(&dir.path().join("m3/member/snap/state"), "k7");
+    let (caller, damaged) = damage_third_member(&mut cluster).await;
     cluster.members[2].process.start_and_wait(TIMEOUT).unwrap();
     let compaction = pb::CompactionRequest { revision: 15, physical: true };
     caller.kv().compact(compaction).await.unwrap();
-    let caller = &caller;
-    let alarms = until("the CORRUPT alarm", POLLING, async || {
-        Some(caller.alarms().await).filter(|alarms| !alarms.is_empty())
-    });
-    assert_eq!(alarms.await, [pb::AlarmMember { member_id: damaged, alarm: 2 }]);
+    assert_only_corrupt(&caller, damaged).await;
 }
 
 /// A full member rejects writes. Once keys are deleted and compacted, it defragments, disarms its alarm and accepts writes
@@ -151,9 +147,7 @@ async fn nospace_recovers_automatically() {
 async fn downgrade_responses_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--downgrade-check-time=300ms"];
-    let quorate = ours(&dir.path().join("quorate"), 1, &flags);
-    let etcd = reference(Version::V3_7_4, "etcd");
-    let etcd = Cluster::launch(&etcd, &dir.path().join("etcd"), 1, &flags);
+    let [quorate, etcd] = launch_both(dir.path(), 1, &flags);
     let our = downgrade(&Caller::to(&quorate.client_urls()[0]).await).await;
     let their = downgrade(&Caller::to(&etcd.client_urls()[0]).await).await;
     for (our, their) in our.iter().zip(&their) {
@@ -203,14 +197,10 @@ async fn learners_are_promoted() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = ours(dir.path(), 1, &["--auto-promote-learners"]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
-    for n in 0..50 {
-        caller.put(&format!("k{n}"), "v").await.unwrap();
-    }
+    caller.put_keys("k", 50, "v").await;
     let first = caller.members(true).await.remove(0);
     let second = configure_member(programs::server(), dir.path(), "second", &[]);
-    let peer_ur_ls = vec![second.peer_url.clone()];
-    let added = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
-    caller.cluster().member_add(added).await.unwrap();
+    caller.add_learner(&second.peer_url).await;
     let initial = format!("{}={},second={}", first.name, first.peer_ur_ls[0], second.peer_url);
     let mut second = second.joining(&initial);
     second.process.start().unwrap();

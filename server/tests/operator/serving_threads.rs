@@ -1,13 +1,14 @@
 //! The threads that serve connections never wait for the disk, and do no work whose cost grows with the amount of data.
 
-use super::fixture::{Caller, POLLING, TIMEOUT, ours};
+use super::fixture::{Caller, POLLING, TIMEOUT};
+use crate::common::requests::{always, create};
+use crate::common::servers::ours;
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -23,15 +24,11 @@ fn key(n: usize) -> Bytes {
     format!("p/{n:06}").into()
 }
 
-fn txn(ops: impl IntoIterator<Item = Op>) -> pb::TxnRequest {
-    let success = ops.into_iter().map(|op| pb::RequestOp { request: Some(op) }).collect();
-    pb::TxnRequest { success, ..Default::default() }
-}
-
 async fn fill(caller: &Caller, n_keys: usize, value: &Bytes) {
     let put = |n| pb::PutRequest { key: key(n), value: value.clone(), ..Default::default() };
     for first in (0..n_keys).step_by(125) {
-        caller.kv().txn(txn((first..first + 125).map(put).map(Op::RequestPut))).await.unwrap();
+        let puts = (first..first + 125).map(put).map(Op::RequestPut).collect();
+        caller.kv().txn(always(puts)).await.unwrap();
     }
 }
 
@@ -121,8 +118,7 @@ impl Drop for HungReads {
 
 /// Opens a watch and waits for its confirmation.
 async fn watch(caller: &Caller, key: Bytes) -> tonic::Streaming<pb::WatchResponse> {
-    let create = pb::WatchCreateRequest { key, prev_kv: true, ..Default::default() };
-    let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let request = create(pb::WatchCreateRequest { key, prev_kv: true, ..Default::default() });
     let requests = tokio_stream::once(request).chain(tokio_stream::pending());
     let mut stream = WatchClient::new(caller.0.clone()).watch(requests).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().unwrap().created);
@@ -164,7 +160,8 @@ async fn a_hung_disk_read_does_not_stall_connections() {
         tokio::spawn(async move { kv.range(get(n)).await })
     });
     let mut kv = caller.kv();
-    let in_txn = tokio::spawn(async move { kv.txn(txn([Op::RequestRange(get(3000))])).await });
+    let in_txn =
+        tokio::spawn(async move { kv.txn(always(vec![Op::RequestRange(get(3000))])).await });
     tokio::time::sleep(Duration::from_secs(1)).await;
     let watcher = caller.clone();
     let second_watch = tokio::spawn(async move { watch(&watcher, key(0)).await });

@@ -1,6 +1,7 @@
 //! `request stats` and `apply request took too long`, compared with real etcd.
 
 use super::fixture::{Caller, POLLING};
+use crate::common::requests::{always, delete, put, range, txn};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
@@ -22,25 +23,18 @@ async fn log_of(program: &Path) -> String {
     let mut cluster = Cluster::launch(program, directory.path(), 1, &EVERYTHING_IS_SLOW);
     let url = cluster.members[0].client_url.clone();
     let caller = Caller::to(&url).await;
-    let op = |op| pb::RequestOp { request: Some(op) };
-    let put = pb::PutRequest { key: "k/1".into(), value: "secret".into(), ..Default::default() };
-    let (key, range_end) = (bytes::Bytes::from("k/"), bytes::Bytes::from("k0"));
-    let delete = pb::DeleteRangeRequest { key, range_end, prev_kv: true };
-    let (key, range_end) = (delete.key.clone(), delete.range_end.clone());
-    let range = pb::RangeRequest { key, range_end, limit: 5, ..Default::default() };
+    let put = put("k/1", "secret");
+    let delete = pb::DeleteRangeRequest { prev_kv: true, ..delete("k/", "k0") };
+    let range = pb::RangeRequest { limit: 5, ..range("k/", "k0") };
     let compare = pb::Compare {
         key: "k/1".into(),
         target: CompareTarget::Value.into(),
         target_union: Some(TargetUnion::Value("secret".into())),
         ..Default::default()
     };
-    let read =
-        pb::TxnRequest { success: vec![op(Op::RequestRange(range.clone()))], ..Default::default() };
-    let write = pb::TxnRequest {
-        compare: vec![compare],
-        success: vec![op(Op::RequestPut(put.clone()))],
-        failure: read.success.clone(),
-    };
+    let get = Op::RequestRange(range.clone());
+    let read = always(vec![get.clone()]);
+    let write = txn(vec![compare], vec![Op::RequestPut(put.clone())], vec![get]);
     caller.kv().put(put).await.unwrap();
     caller.kv().range(range.clone()).await.unwrap();
     caller.kv().range(pb::RangeRequest { revision: 99, ..range }).await.unwrap_err();

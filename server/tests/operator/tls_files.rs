@@ -1,6 +1,7 @@
 //! Certificate files on a file system that hangs.
 
 use super::fixture::{Caller, POLLING, TIMEOUT, configure_member_on, until_logged};
+use crate::common::servers::curl_as;
 use std::process::Command;
 use testbed::wait::until;
 use testbed::{Leaf, Pki, free_ports, programs};
@@ -24,9 +25,8 @@ async fn a_hung_certificate_file_blocks_nothing() {
     std::fs::rename(fifo, cert).unwrap();
     let pair = pki.issue(&Leaf { file: "caller", ..Leaf::default() }).unwrap();
     for url in [format!("{peer}/members"), format!("{client}/version")] {
-        let mut curl = Command::new("curl");
-        curl.args(["-sSf", "--http1.1", "--max-time", "60", &url]).arg("--cacert").arg(pki.ca());
-        let output = curl.arg("--cert").arg(&pair.cert).arg("--key").arg(&pair.key).output();
+        let output =
+            curl_as(&pair, &pki).args(["-sSf", "--http1.1", "--max-time", "60", &url]).output();
         assert!(output.as_ref().unwrap().status.success(), "{url}: {output:?}");
     }
     let caller = Caller::to(&member.client_url).await;

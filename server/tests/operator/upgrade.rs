@@ -1,11 +1,11 @@
 //! Upgrades a cluster of an earlier release one member at a time, under load.
 
 use super::fixture::{Caller, POLLING, TIMEOUT};
+use crate::common::requests::{create, range, watch_of};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
@@ -48,12 +48,10 @@ async fn watch(callers: Vec<Caller>, seen: Writes) {
     let mut next = 2;
     for caller in callers.iter().cycle() {
         tokio::time::sleep(RETRY).await;
-        let (key, range_end) = ("k/".into(), "k0".into());
-        let create =
-            pb::WatchCreateRequest { key, range_end, start_revision: next, ..Default::default() };
-        let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let request =
+            create(pb::WatchCreateRequest { start_revision: next, ..watch_of("k/", "k0") });
         let requests =
-            futures::StreamExt::chain(futures::stream::iter([create]), futures::stream::pending());
+            futures::StreamExt::chain(futures::stream::iter([request]), futures::stream::pending());
         let Ok(stream) = WatchClient::new(caller.0.clone()).watch(requests).await else { continue };
         let mut stream = stream.into_inner();
         while let Ok(Some(response)) = stream.message().await {
@@ -160,8 +158,7 @@ async fn a_cluster_upgrades_one_member_at_a_time_under_load() {
     assert_contains(&seen.lock(), &acknowledged);
     let mut hashes = Vec::new();
     for caller in &callers {
-        let all =
-            pb::RangeRequest { key: "k/".into(), range_end: "k0".into(), ..Default::default() };
+        let all = range("k/", "k0");
         let found = until("a read", POLLING, async || caller.kv().range(all.clone()).await).await;
         let found = found.into_inner().kvs.into_iter().map(|kv| (kv.mod_revision, kv.value));
         assert_contains(&found.collect(), &acknowledged);

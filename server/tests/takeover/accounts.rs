@@ -8,8 +8,9 @@ use quorate_etcd_files::bbolt::Database;
 use quorate_proto::authpb::Permission;
 use testbed::wait::until;
 
-use super::content::{put_request, rows};
+use super::content::rows;
 use super::fixture::READY_MAX;
+use crate::common::requests;
 
 const PASSWORD: &str = "secret";
 
@@ -71,9 +72,9 @@ impl Accounts {
 
         let part = as_user(Some("part")).await;
         part.kv().get("k0").await.unwrap();
-        let refused = part.kv().put(put_request("x", "not part's")).await.unwrap_err();
+        let refused = part.kv().put(requests::put("x", "not part's")).await.unwrap_err();
         assert_eq!(refused.etcd(), Some(EtcdError::PermissionDenied), "{refused}");
-        let refused = as_user(None).await.kv().put(put_request("k0", "nobody's")).await;
+        let refused = as_user(None).await.kv().put(requests::put("k0", "nobody's")).await;
         assert_eq!(refused.unwrap_err().etcd(), Some(EtcdError::UserNameIsEmpty));
         let wrong = connect(&url, Some(("part", "wrong")), READY_MAX).await;
         assert_eq!(wrong.kv().get("k0").await.unwrap_err().etcd(), Some(EtcdError::AuthFailed));

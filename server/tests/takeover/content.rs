@@ -11,13 +11,13 @@ use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
-    AuthUserAddRequest, AuthUserGrantRoleRequest, CompactionRequest, DeleteRangeRequest,
-    LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, SnapshotRequest,
+    AuthUserAddRequest, AuthUserGrantRoleRequest, CompactionRequest, LeaseGrantRequest,
+    LeaseTimeToLiveRequest, PutRequest, SnapshotRequest,
 };
-use tokio_stream::StreamExt as _;
 
 use super::fixture::READY_MAX;
 use super::query;
+use crate::common::requests;
 
 /// A lease with one attached key.
 pub const LEASE: i64 = 0x1234_5678;
@@ -28,22 +28,17 @@ pub async fn fill(url: &str) {
     let mut revision = 0;
     for round in 0..3 {
         for n in 0..20 {
-            let put = put_request(&format!("k{n}"), &format!("round {round}").repeat(n + 1));
+            let put = requests::put(&format!("k{n}"), format!("round {round}").repeat(n + 1));
             let answer = kv.put(put).await.unwrap();
             revision = answer.into_inner().header.unwrap().revision;
         }
-        let delete = DeleteRangeRequest {
-            key: "k3".into(),
-            range_end: "k5".into(),
-            ..DeleteRangeRequest::default()
-        };
-        kv.delete_range(delete).await.unwrap();
+        kv.delete_range(requests::delete("k3", "k5")).await.unwrap();
     }
     kv.compact(CompactionRequest { revision: revision - 10, physical: true }).await.unwrap();
     let channel = query::channel(url, READY_MAX);
     let mut leases = LeaseClient::new(channel.clone());
     leases.lease_grant(LeaseGrantRequest { id: LEASE, ttl: 7200 }).await.unwrap();
-    kv.put(PutRequest { lease: LEASE, ..put_request("leased", "x") }).await.unwrap();
+    kv.put(PutRequest { lease: LEASE, ..requests::put("leased", "x") }).await.unwrap();
     let mut auth = AuthClient::new(channel);
     for name in ["root", "part"] {
         let add = AuthRoleAddRequest { name: name.to_owned() };
@@ -66,15 +61,11 @@ pub async fn fill(url: &str) {
     auth.role_grant_permission(grant).await.unwrap();
 }
 
-pub fn put_request(key: &str, value: &str) -> PutRequest {
-    PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..Default::default() }
-}
-
 /// Puts `n` keys that nothing else writes.
 pub async fn write_more(url: &str, n: usize) {
     let mut kv = query::kv(url, READY_MAX);
     for n in 0..n {
-        kv.put(put_request(&format!("more/{}", n % 400), &n.to_string())).await.unwrap();
+        kv.put(requests::put(&format!("more/{}", n % 400), n.to_string())).await.unwrap();
     }
 }
 
@@ -105,12 +96,8 @@ pub async fn leased_keys(url: &str) -> Vec<String> {
 /// Saves a snapshot from the server.
 pub async fn save(url: &str, path: &Path) -> SnapshotFile {
     let mut maintenance = MaintenanceClient::new(query::channel(url, READY_MAX));
-    let mut stream = maintenance.snapshot(SnapshotRequest::default()).await.unwrap().into_inner();
-    let mut bytes = Vec::new();
-    while let Some(part) = stream.next().await {
-        bytes.extend_from_slice(&part.unwrap().blob);
-    }
-    std::fs::write(path, bytes).unwrap();
+    let response = maintenance.snapshot(SnapshotRequest::default()).await.unwrap();
+    std::fs::write(path, requests::download(response).await).unwrap();
     let file = SnapshotFile::open(path).unwrap();
     file.verify_digest().unwrap();
     file

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_proto::etcdserverpb::{PutRequest, RangeRequest};
+use quorate_proto::etcdserverpb::RangeRequest;
 use testbed::wait::until;
 use tokio::task::JoinSet;
 
 use super::accounts::client;
 use super::fixture::READY_MAX;
 use super::query;
+use crate::common::requests;
 
 const WRITERS: usize = 8;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,11 +60,7 @@ impl Load {
                     }
                     // Each key is put only once, so its revision identifies the put.
                     let (key, value) = (format!("{mark}/{writer}/{n}"), format!("value {n}"));
-                    let put = PutRequest {
-                        key: key.clone().into(),
-                        value: value.clone().into(),
-                        ..PutRequest::default()
-                    };
+                    let put = requests::put(&key, &value);
                     match members[(writer + n) % members.len()].put(put).await {
                         Ok(answer) => {
                             let revision = answer.header.unwrap().revision;
@@ -103,12 +100,7 @@ impl Load {
 /// Asserts that this member's local state has every put, with its value and revision.
 pub async fn assert_all_present(url: &str, puts: &[Put]) {
     let mut kv = query::kv(url, Duration::from_secs(30));
-    let everything = RangeRequest {
-        key: vec![0].into(),
-        range_end: vec![0].into(),
-        serializable: true,
-        ..RangeRequest::default()
-    };
+    let everything = RangeRequest { serializable: true, ..requests::range("\0", "\0") };
     let answer = kv.range(everything).await.unwrap().into_inner();
     let found: std::collections::HashMap<_, _> =
         answer.kvs.iter().map(|kv| (&kv.key[..], kv)).collect();

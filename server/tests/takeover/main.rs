@@ -5,6 +5,9 @@
 #![allow(clippy::unwrap_used, clippy::missing_docs_in_private_items)]
 
 mod accounts;
+#[path = "../common/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod common;
 mod content;
 mod fixture;
 mod guide;

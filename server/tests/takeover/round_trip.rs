@@ -1,16 +1,17 @@
 //! Restores an etcd snapshot into Quorate, makes 1000 writes, and restores a Quorate snapshot into etcd.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use serde_json::Value;
 use testbed::{Version, programs, reference};
 
-use super::content::{alarm, alarms, fill, leased_keys, put_request, same_rows, save, write_more};
+use super::content::{alarm, alarms, fill, leased_keys, same_rows, save, write_more};
 use super::fixture::READY_MAX;
 use super::query;
 use super::single_node::SingleNode;
+use crate::common::requests;
 
 /// Runs a program that must succeed, and returns its output.
 fn run(program: &Path, args: &[&str]) -> String {
@@ -23,6 +24,12 @@ fn run(program: &Path, args: &[&str]) -> String {
 /// Restores a snapshot with `quorate-server restore`.
 fn restore_with_ours(snapshot: &Path, node: &SingleNode, extra: &[&str]) {
     restore_with(programs::server(), &["restore"], snapshot, node, extra);
+}
+
+/// In 3.4, only `etcdctl` handles snapshots.
+fn restore_with_etcds(version: Version, snapshot: &Path, node: &SingleNode) {
+    let tool = if version == Version::V3_4_23 { "etcdctl" } else { "etcdutl" };
+    restore_with(&reference(version, tool), &["snapshot", "restore"], snapshot, node, &[]);
 }
 
 fn restore_with(
@@ -58,59 +65,43 @@ fn etcdutl_agrees(path: &Path) {
     }
 }
 
-struct SnapshotPaths {
-    of_etcd: PathBuf,
-    of_quorate: PathBuf,
-    of_etcd_again: PathBuf,
-}
-
 async fn round_trip(version: Version) {
     let name = version.name();
     let program = reference(version, "etcd");
     let node = SingleNode::new();
     let file = |name: &str| node.dir.path().join(name);
-    let paths = SnapshotPaths {
-        of_etcd: file("of-etcd"),
-        of_quorate: file("of-quorate"),
-        of_etcd_again: file("of-etcd-again"),
-    };
+    let [of_etcd, of_quorate, of_etcd_again] = ["of-etcd", "of-quorate", "of-etcd-again"].map(file);
     let mut etcd = node.start(&program);
     fill(&node.url).await;
     alarm(&node.url, AlarmAction::Activate, 0x77).await;
     let state = node.state().await;
-    let before = save(&node.url, &paths.of_etcd).await;
+    let before = save(&node.url, &of_etcd).await;
     etcd.kill().unwrap();
-    etcdutl_agrees(&paths.of_etcd);
+    etcdutl_agrees(&of_etcd);
 
     // Into Quorate, with both our restore and etcd's.
     let mut ours = None;
     for is_ours in [false, true] {
         let node = SingleNode::new();
-        match (is_ours, version) {
-            (true, _) => restore_with_ours(&paths.of_etcd, &node, &[]),
-            (false, Version::V3_4_23) => {
-                let ctl = reference(version, "etcdctl");
-                restore_with(&ctl, &["snapshot", "restore"], &paths.of_etcd, &node, &[]);
-            }
-            (false, _) => {
-                let utl = reference(version, "etcdutl");
-                restore_with(&utl, &["snapshot", "restore"], &paths.of_etcd, &node, &[]);
-            }
+        if is_ours {
+            restore_with_ours(&of_etcd, &node, &[]);
+        } else {
+            restore_with_etcds(version, &of_etcd, &node);
         }
         let process = node.start(programs::server());
         assert_eq!(node.state().await, state, "{name}: HashKV after the migration");
         assert_eq!(alarms(&node.url).await, [0x77]);
         assert_eq!(leased_keys(&node.url).await, ["leased"]);
-        same_rows(&before, &save(&node.url, &paths.of_quorate).await, name);
+        same_rows(&before, &save(&node.url, &of_quorate).await, name);
         ours = Some((node, process));
     }
     let (quorate, mut process) = ours.unwrap();
     alarm(&quorate.url, AlarmAction::Deactivate, 0x77).await;
     write_more(&quorate.url, 1000).await;
     let state = quorate.state().await;
-    let before = save(&quorate.url, &paths.of_quorate).await;
+    let before = save(&quorate.url, &of_quorate).await;
     process.kill().unwrap();
-    etcdutl_agrees(&paths.of_quorate);
+    etcdutl_agrees(&of_quorate);
 
     // Back into etcd. An older release starts only on a directory that was created for it.
     let release = name.rsplit_once('.').unwrap().0;
@@ -121,18 +112,15 @@ async fn round_trip(version: Version) {
     for export_flag in export_flags {
         let node = SingleNode::new();
         match &export_flag {
-            Some(for_etcd) => restore_with_ours(&paths.of_quorate, &node, &[for_etcd]),
-            None => {
-                let utl = reference(version, "etcdutl");
-                restore_with(&utl, &["snapshot", "restore"], &paths.of_quorate, &node, &[]);
-            }
+            Some(for_etcd) => restore_with_ours(&of_quorate, &node, &[for_etcd]),
+            None => restore_with_etcds(version, &of_quorate, &node),
         }
         let _etcd = node.start(&program);
         assert_eq!(node.state().await, state, "{name}: HashKV after the rollback");
         assert_eq!(leased_keys(&node.url).await, ["leased"]);
         assert!(alarms(&node.url).await.is_empty());
-        same_rows(&before, &save(&node.url, &paths.of_etcd_again).await, name);
-        query::kv(&node.url, READY_MAX).put(put_request("after", "all")).await.unwrap();
+        same_rows(&before, &save(&node.url, &of_etcd_again).await, name);
+        query::kv(&node.url, READY_MAX).put(requests::put("after", "all")).await.unwrap();
     }
 }
 

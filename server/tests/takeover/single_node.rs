@@ -8,6 +8,7 @@ use testbed::{Process, free_url, member_flags};
 
 use super::fixture::READY_MAX;
 use super::query;
+use crate::common::requests;
 
 const VALUE_BYTES: usize = 16 * 1024;
 
@@ -47,12 +48,7 @@ impl SingleNode {
     pub async fn put(&self, keys: usize) {
         let mut kv = query::kv(&self.url, READY_MAX);
         for n in 0..keys {
-            let put = quorate_proto::etcdserverpb::PutRequest {
-                key: format!("k{n}").into(),
-                value: vec![b'v'; VALUE_BYTES].into(),
-                ..Default::default()
-            };
-            kv.put(put).await.unwrap();
+            kv.put(requests::put(&format!("k{n}"), vec![b'v'; VALUE_BYTES])).await.unwrap();
         }
     }
 

@@ -10,11 +10,12 @@ use quorate_proto::etcdserverpb::{AuthEnableRequest, AuthenticateRequest, Member
 use testbed::wait::until;
 use testbed::{Version, programs, reference};
 
-use super::content::{alarm, alarms, fill, leased_keys, put_request, save, write_more};
+use super::content::{alarm, alarms, fill, leased_keys, save, write_more};
 use super::fixture::{Fixture, READY_MAX};
 use super::load::Load;
 use super::query;
 use super::single_node::SingleNode;
+use crate::common::requests;
 
 /// Migrates a single member that has every kind of data and a separate WAL directory.
 async fn migrate_full_state(version: Version) {
@@ -37,7 +38,7 @@ async fn migrate_full_state(version: Version) {
     let _quorate = node.start(programs::server());
     // Requests still need a login, with the password that etcd hashed.
     let mut kv = query::kv(&node.url, READY_MAX);
-    kv.put(put_request("k1", "nobody's")).await.unwrap_err();
+    kv.put(requests::put("k1", "nobody's")).await.unwrap_err();
     let login = |name: &str, password: &str| AuthenticateRequest {
         name: name.to_owned(),
         password: password.to_owned(),

@@ -1,6 +1,6 @@
 //! v2 keys survive a kill, a snapshot, and an export from a stopped member.
 
-use super::client::{StreamingResponse, ask};
+use super::client::{StreamingResponse, ask, without_times};
 use super::fixture::ours;
 use quorate_etcd_files::datadir::TailPolicy;
 use quorate_proto::etcdserverpb::SnapshotRequest;
@@ -50,10 +50,7 @@ fn a_kill_loses_nothing() {
         let reported = ask(&url, "GET /soon?wait=true&waitIndex=14").body;
         assert!(reported.starts_with("{\"action\":\"expire\""), "{reported}");
         let after = ask(&url, ALL);
-        assert_eq!(
-            super::client::without_times(&after.body),
-            super::client::without_times(&before.body)
-        );
+        assert_eq!(without_times(&after.body), without_times(&before.body));
         assert_eq!(after.header("x-etcd-index"), "14");
         let past = ask(&url, "GET /a/b/c?wait=true&waitIndex=1").body;
         assert!(past.contains("\"value\":\"1\"") && past.contains("\"modifiedIndex\":4"), "{past}");
@@ -124,10 +121,7 @@ async fn a_snapshot_has_the_keys() {
     let second = restored(&dir.path().join("second"), &file);
     let url = &second.members[0].client_url;
     let after = ask(url, ALL);
-    assert_eq!(
-        super::client::without_times(&after.body),
-        super::client::without_times(&before.body)
-    );
+    assert_eq!(without_times(&after.body), without_times(&before.body));
     assert_eq!(after.header("x-etcd-index"), before.header("x-etcd-index"));
     let waiting = StreamingResponse::begin(url, "GET /a?wait=true&recursive=true");
     ask(url, "PUT /a/b/c < value=3");
@@ -150,8 +144,5 @@ fn an_export_has_the_last_keys() {
     assert!(exported.rescued.entries > 5, "{exported:?}");
     let second = restored(&dir.path().join("second"), &file);
     let after = ask(&second.members[0].client_url, ALL);
-    assert_eq!(
-        super::client::without_times(&after.body),
-        super::client::without_times(&before.body)
-    );
+    assert_eq!(without_times(&after.body), without_times(&before.body));
 }

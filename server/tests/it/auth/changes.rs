@@ -207,7 +207,7 @@ async fn auth_responses_match_etcd() {
     // Changing a password or deleting a user invalidates its tokens.
     pair.login("x", "pw").await;
     pair.ask(("root", change_password("x", "pw2"))).await;
-    let range = Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() });
+    let range = Call::get("k");
     assert!(pair.ask(("x", range.clone())).await.contains("invalid auth token"));
     pair.login("x", "pw2").await;
     pair.ask(("x", range.clone())).await;
@@ -226,9 +226,8 @@ async fn auth_responses_match_etcd() {
 async fn invalid_tokens_are_rejected() {
     use rand::Rng as _;
     let mut pair = Pair::start(&[]).await;
-    for call in [add_user("root", "rootpw"), Call::Auth(GrantRole("root", "root"))] {
-        pair.ask((ANONYMOUS, call)).await;
-    }
+    let calls = [add_user("root", "rootpw"), Call::Auth(GrantRole("root", "root"))];
+    pair.send_as(ANONYMOUS, calls).await;
     pair.send_all(auth(ANONYMOUS, vec![Enable])).await;
     pair.login("root", "rootpw").await;
     let (ours, _) = pair.caller("root");

@@ -1,8 +1,9 @@
 //! Tests `quorate-client` with a password against three members.
 
+use crate::common::requests::put;
+use crate::common::servers::ours;
 use quorate_client::{Client, Config, Credentials, EtcdError, WatchOptions};
 use quorate_proto::authpb::{Permission, permission::Type};
-use quorate_proto::etcdserverpb as pb;
 use std::time::Duration;
 use testbed::{Cluster, Version, programs, reference};
 
@@ -14,17 +15,11 @@ async fn client(cluster: &Cluster, user: Option<(&str, &str)>) -> Client {
     Client::connect(Config { credentials, ..Config::new(cluster.client_urls()) }).await.unwrap()
 }
 
-fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
-    pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() }
-}
-
 /// The client logs in automatically, logs in again when its token expires, and reports permission errors.
 #[tokio::test]
 async fn our_client_logs_in() {
     let dir = tempfile::tempdir().unwrap();
-    let program = programs::server();
-    let cluster =
-        Cluster::launch(program, dir.path(), 3, &["--bcrypt-cost=4", "--auth-token-ttl=1"]);
+    let cluster = ours(dir.path(), 3, &["--bcrypt-cost=4", "--auth-token-ttl=1"]);
     let open = client(&cluster, None).await;
     open.auth().user_add("root", Some("rootpw")).await.unwrap();
     open.auth().user_add("u", Some("pw")).await.unwrap();

@@ -1,9 +1,10 @@
 //! Runs etcdctl's auth, user, role, lock and elect commands against three members with TLS, client certificates and
 //! authentication. Output and exit codes must match etcd 3.7.4, and older etcdctl releases must work.
 
+use crate::common::servers::launch_tls;
 use crate::etcdctl::{Line, error_line, mask, run};
 use std::path::Path;
-use testbed::{Cluster, Pki, Plan, Version, programs, reference};
+use testbed::{Cluster, Pki, Version, programs, reference};
 
 /// The certificate to present, and the command line.
 type Step = (&'static str, &'static str);
@@ -132,18 +133,8 @@ const AFTER: &[Step] = &[
     ("guest", "--user root:rootpw get k"),
 ];
 
-struct Fixture {
-    _cluster: Cluster,
-    endpoints: String,
-}
-
-fn fixture(program: &Path, dir: &Path, pki: &Pki) -> Fixture {
-    std::fs::create_dir_all(dir).unwrap();
-    let extra = ["--bcrypt-cost=4".to_owned()];
-    let plan = Plan { program, members: 3, dir, extra: &extra };
-    let cluster = Cluster::start_tls(&plan, pki).unwrap();
-    let endpoints = cluster.client_urls().join(",");
-    Fixture { _cluster: cluster, endpoints }
+fn start(program: &Path, dir: &Path, pki: &Pki) -> Cluster {
+    launch_tls(program, dir, 3, &["--bcrypt-cost=4".to_owned()], pki)
 }
 
 fn certificates(pki: &Pki) -> impl Fn(&str) -> Vec<String> + use<> {
@@ -164,18 +155,18 @@ fn with(flags: Vec<String>, text: &'static str, input: &'static str) -> Line {
 fn auth_output_equals_that_for_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let ours = fixture(programs::server(), &dir.path().join("quorate"), &pki);
+    let ours = start(programs::server(), &dir.path().join("quorate"), &pki);
     let etcd = reference(Version::V3_7_4, "etcd");
-    let theirs = fixture(&etcd, &dir.path().join("etcd"), &pki);
+    let theirs = start(&etcd, &dir.path().join("etcd"), &pki);
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let certificate = certificates(&pki);
     let mut found = Vec::new();
     let passwd: &[Step] = &[("guest", "user passwd v --interactive=false")];
     for (who, text) in [BEFORE, passwd, AFTER].concat() {
         let input = if text.starts_with("user passwd") { "newpw" } else { "" };
-        let answer = |fixture: &Fixture| {
+        let answer = |cluster: &Cluster| {
             let line = with(certificate(who), text, input);
-            let (code, out, error) = run(&etcdctl, &fixture.endpoints, &line);
+            let (code, out, error) = run(&etcdctl, &cluster.client_urls().join(","), &line);
             (code, mask(&out), mask(error_line(&error)))
         };
         // Sequential, because each command depends on the previous ones.
@@ -191,12 +182,12 @@ fn auth_output_equals_that_for_etcd() {
 fn drive(version: Version) {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let fixture = fixture(programs::server(), &dir.path().join("quorate"), &pki);
+    let cluster = start(programs::server(), &dir.path().join("quorate"), &pki);
     let etcdctl = reference(version, "etcdctl");
     let certificate = certificates(&pki);
     let expect = |who: &str, text: &'static str, code: i32, expected: &str| {
         let line = with(certificate(who), text, "newpw\n");
-        let (got, out, error) = run(&etcdctl, &fixture.endpoints, &line);
+        let (got, out, error) = run(&etcdctl, &cluster.client_urls().join(","), &line);
         let output = out.contains(expected) || error.contains(expected);
         assert!(got == code && output, "{who}: {text}: exit {got}\n{out}\n{error}");
     };

@@ -1,6 +1,8 @@
 //! Restores etcd's snapshot into Quorate and the reverse. Authentication must work, and the auth rows must be equal.
 
 use super::pair::{ANONYMOUS, Pair, add_user, add_user_without_password, auth, grant};
+use crate::common::requests::download;
+use crate::common::servers::restore;
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole, RoleAdd, Status};
 use prost::Message;
@@ -14,23 +16,14 @@ use testbed::{Member, Version, programs, reference};
 
 async fn save(wire: &Wire, file: &Path) {
     let request = wire.request(pb::SnapshotRequest {});
-    let mut stream = wire.maintenance().snapshot(request).await.unwrap().into_inner();
-    let mut bytes = Vec::new();
-    while let Some(message) = stream.message().await.unwrap() {
-        bytes.extend_from_slice(&message.blob);
-    }
-    std::fs::write(file, bytes).unwrap();
+    let response = wire.maintenance().snapshot(request).await.unwrap();
+    std::fs::write(file, download(response).await).unwrap();
 }
 
 /// Starts a server on the restored snapshot.
-fn restore(mut tool: Command, server: &Path, dir: &Path, file: &Path) -> Member {
+fn restored(mut tool: Command, server: &Path, dir: &Path, file: &Path) -> Member {
     let member = Member::new(server, dir, "m").with_data_dir(&dir.join("restored"));
-    let peer = &member.peer_url;
-    tool.arg(file).arg(format!("--data-dir={}", member.data_dir.display()));
-    tool.args(["--name=m", &format!("--initial-cluster=m={peer}")]);
-    tool.arg(format!("--initial-advertise-peer-urls={peer}"));
-    let output = tool.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    restore(&mut tool, file, &member);
     member.single_node().with_flag("bcrypt-cost", 4).started()
 }
 
@@ -40,18 +33,18 @@ async fn check(restored: &Member) {
     let status = wire.call(Call::Auth(Status)).await;
     assert!(status.contains("enabled: true, auth_revision: 13"), "{status}");
     assert!(wire.login("u", "wrong").await.is_err());
-    let user = wire.with_token(&wire.login("u", "pw").await.unwrap());
-    let put =
-        |key: &'static str| Call::Put(pb::PutRequest { key: key.into(), ..Default::default() });
-    let get =
-        |key: &'static str| Call::Range(pb::RangeRequest { key: key.into(), ..Default::default() });
-    for (call, is_allowed) in
-        [(put("a"), true), (get("b"), false), (get("k"), true), (put("k"), false), (put("z"), true)]
-    {
+    let user = wire.as_user("u", "pw").await;
+    for (call, is_allowed) in [
+        (Call::put("a", ""), true),
+        (Call::get("b"), false),
+        (Call::get("k"), true),
+        (Call::put("k", ""), false),
+        (Call::put("z", ""), true),
+    ] {
         let answer = user.call(call.clone()).await;
         assert_eq!(answer.contains("header"), is_allowed, "{call:?}: {answer}");
     }
-    let root = wire.with_token(&wire.login("root", "rootpw").await.unwrap());
+    let root = wire.as_user("root", "rootpw").await;
     assert!(root.call(add_user("late", "pw")).await.contains("header"));
 }
 
@@ -83,20 +76,18 @@ fn without_hashes(rows: Rows) -> Rows {
 #[tokio::test]
 async fn snapshots_keep_users_both_ways() {
     let mut pair = Pair::start(&[]).await;
-    for call in [add_user("root", "rootpw"), add_user("u", "pw"), add_user_without_password("cert")]
-    {
-        pair.ask((ANONYMOUS, call)).await;
-    }
+    let calls =
+        [add_user("root", "rootpw"), add_user("u", "pw"), add_user_without_password("cert")];
+    pair.send_as(ANONYMOUS, calls).await;
     let steps = vec![RoleAdd("r"), RoleAdd("w"), GrantRole("root", "root")];
     pair.send_all(auth(ANONYMOUS, steps)).await;
-    for call in [
+    let calls = [
         grant("r", Read, "k", ""),
         grant("w", Readwrite, "a", "b"),
         grant("w", Write, "z", "\0"),
         grant("r", Read, "c", "d"),
-    ] {
-        pair.ask((ANONYMOUS, call)).await;
-    }
+    ];
+    pair.send_as(ANONYMOUS, calls).await;
     let steps = vec![GrantRole("u", "w"), GrantRole("u", "r"), Enable, Status];
     pair.send_all(auth(ANONYMOUS, steps)).await;
     pair.login("root", "rootpw").await;
@@ -115,11 +106,11 @@ async fn snapshots_keep_users_both_ways() {
     let mut tool = Command::new(quorate);
     tool.arg("restore");
     std::fs::create_dir_all(file("here")).unwrap();
-    check(&restore(tool, quorate, &file("here"), &file("theirs.db"))).await;
+    check(&restored(tool, quorate, &file("here"), &file("theirs.db"))).await;
     let mut tool = Command::new(reference(Version::V3_7_4, "etcdutl"));
     tool.args(["snapshot", "restore"]);
     std::fs::create_dir_all(file("there")).unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
-    check(&restore(tool, &etcd, &file("there"), &file("ours.db"))).await;
+    check(&restored(tool, &etcd, &file("there"), &file("ours.db"))).await;
     pair.finish(14);
 }

@@ -1,6 +1,8 @@
 //! JWTs are interchangeable between etcd and Quorate, and both detect an outdated one.
 
 use super::pair::{ANONYMOUS, Pair, accounts, add_user, auth, grant};
+use crate::common::requests::{create, watch_of};
+use crate::common::servers::ours;
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole, Login, RoleAdd, UserGet};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
@@ -13,7 +15,6 @@ use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Cluster, programs};
 
 /// A key pair as PEM files.
 struct Keys {
@@ -74,20 +75,12 @@ impl Keys {
 }
 
 async fn set_up(pair: &mut Pair) {
-    for call in [add_user("root", "rootpw"), add_user("u", "pw")] {
-        pair.ask((ANONYMOUS, call)).await;
-    }
-    pair.send_all(auth(
-        ANONYMOUS,
-        vec![RoleAdd("r"), GrantRole("root", "root"), GrantRole("u", "r")],
-    ))
-    .await;
+    let calls = [add_user("root", "rootpw"), add_user("u", "pw")];
+    pair.send_as(ANONYMOUS, calls).await;
+    let calls = vec![RoleAdd("r"), GrantRole("root", "root"), GrantRole("u", "r")];
+    pair.send_all(auth(ANONYMOUS, calls)).await;
     pair.ask((ANONYMOUS, grant("r", Readwrite, "k", ""))).await;
     pair.send_all(auth(ANONYMOUS, vec![Enable])).await;
-}
-
-fn put(key: &'static str) -> Call {
-    Call::Put(pb::PutRequest { key: key.into(), ..Default::default() })
 }
 
 /// Each server accepts the other's tokens, and both reject them as outdated after a role change.
@@ -97,12 +90,15 @@ async fn check_token_exchange(method: &'static str) {
     set_up(&mut pair).await;
     pair.login("root", "rootpw").await;
     pair.login("u", "pw").await;
-    let range = Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() });
-    let create = pb::WatchCreateRequest { key: "k".into(), ..Default::default() };
-    let union = pb::watch_request::RequestUnion::CreateRequest(create);
-    let watch = Call::Watch(vec![pb::WatchRequest { request_union: Some(union) }], 1);
-    let asked =
-        [range, put("k"), put("z"), watch, Call::Auth(UserGet("u")), Call::Auth(UserGet("root"))];
+    let watch = Call::Watch(vec![create(watch_of("k", ""))], 1);
+    let asked = [
+        Call::get("k"),
+        Call::put("k", ""),
+        Call::put("z", ""),
+        watch,
+        Call::Auth(UserGet("u")),
+        Call::Auth(UserGet("root")),
+    ];
     for round in ["fresh", "old"] {
         for call in &asked {
             pair.ask(("u", call.clone())).await;
@@ -122,7 +118,7 @@ async fn check_token_exchange(method: &'static str) {
     // Root-only queries do not check the auth revision.
     pair.send_all(auth("root", vec![UserGet("u")])).await;
     pair.login("u", "pw").await;
-    pair.ask(("u", put("k"))).await;
+    pair.ask(("u", Call::put("k", ""))).await;
     pair.finish(25);
 }
 
@@ -145,7 +141,7 @@ async fn a_public_key_only_verifies() {
     set_up(&mut pair).await;
     pair.ask((ANONYMOUS, Call::Auth(Login("u", "pw")))).await;
     pair.ask((ANONYMOUS, Call::Auth(Login("u", "wrong")))).await;
-    pair.ask((ANONYMOUS, put("k"))).await;
+    pair.ask((ANONYMOUS, Call::put("k", ""))).await;
     pair.finish(10);
 }
 
@@ -166,8 +162,7 @@ async fn renew(wire: &Wire, ids: Vec<i64>) -> (Vec<i64>, Option<String>) {
 #[tokio::test]
 async fn renewals_share_the_verification_of_their_token() {
     let (keys, dir) = (Keys::new("ES512"), tempfile::tempdir().unwrap());
-    let program = programs::server();
-    let cluster = Cluster::launch(program, dir.path(), 1, &[&keys.flag(true), "--bcrypt-cost=4"]);
+    let cluster = ours(dir.path(), 1, &[&keys.flag(true), "--bcrypt-cost=4"]);
     let wire = Wire::connect(&cluster.client_urls()[0]).await;
     let mut calls = accounts("rootpw", "pw", vec![grant("r", Readwrite, "k", "")]);
     for (id, key) in [(1, "k"), (2, "z")] {
@@ -184,7 +179,7 @@ async fn renewals_share_the_verification_of_their_token() {
     };
     let without_token = cpu_time(&wire).await;
     assert!(wire.call(Call::Auth(Enable)).await.contains("header"));
-    let user = wire.with_token(&wire.login("u", "pw").await.unwrap());
+    let user = wire.as_user("u", "pw").await;
     let with_token = cpu_time(&user).await;
     // Verifying the token 5,000 times takes over a second. The kernel counts CPU time in steps of 10 ms.
     let limit = 2 * without_token + Duration::from_millis(200);

@@ -1,6 +1,7 @@
 //! Writes to a member that was paused with SIGSTOP while permissions changed, compared with etcd 3.7.4.
 
 use super::pair::{accounts, grant, revoke};
+use crate::common::servers::launch_tls;
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Disable, Enable};
 use quorate_proto::authpb::permission::Type::Readwrite;
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, require, until};
-use testbed::{Cluster, Pair, Pki, Plan, both_servers};
+use testbed::{Cluster, Pair, Pki, both_servers};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 const ROUNDS: usize = 12;
@@ -18,10 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The count of each response.
 type Responses = BTreeMap<String, usize>;
-
-fn put() -> Call {
-    Call::Put(pb::PutRequest { key: "k".into(), ..Default::default() })
-}
 
 /// Retries a change until it succeeds, because an election may be in progress.
 async fn retry_until_ok(wire: &Wire, call: Call) {
@@ -51,7 +48,7 @@ async fn at_a_lagging_member(
     process.signal(Signal::STOP).unwrap();
     change.await;
     let caller = caller.clone();
-    let write = tokio::spawn(async move { caller.call(put()).await });
+    let write = tokio::spawn(async move { caller.call(Call::put("k", "")).await });
     // Let the write reach the member's socket while the member is paused. It then finds the write right behind the entries
     // that it missed.
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -90,10 +87,10 @@ async fn a_token_at_a_member_that_is_behind() {
         let other = &wires[(at + 1) % 3];
         make_accounts(other).await;
         retry_until_ok(other, Call::Auth(Enable)).await;
-        let root = other.with_token(&other.login("root", "root").await.unwrap());
+        let root = other.as_user("root", "root").await;
         let mut responses = Responses::new();
         for round in 0..ROUNDS {
-            let user = wires[at].with_token(&wires[at].login("u", "u").await.unwrap());
+            let user = wires[at].as_user("u", "u").await;
             let change = match round % 2 {
                 0 => grant("r", Readwrite, "other", ""),
                 _ => revoke("r", "other", ""),
@@ -132,8 +129,7 @@ async fn a_certificate_at_a_member_that_is_behind() {
         let pki = Pki::new(&dir.path().join("pki")).unwrap();
         let (root, user) = (pki.client("root").unwrap(), pki.client("u").unwrap());
         let extra = ["--bcrypt-cost=4".to_owned()];
-        let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
-        let cluster = Cluster::start_tls(&plan, &pki).unwrap();
+        let cluster = launch_tls(&program, dir.path(), 3, &extra, &pki);
         let urls = cluster.client_urls();
         let mut roots = Vec::new();
         for url in &urls {
@@ -149,11 +145,7 @@ async fn a_certificate_at_a_member_that_is_behind() {
             at_a_lagging_member(&cluster, at, enabled, &user, &mut responses).await;
             retry_until_ok(other, Call::Auth(Disable)).await;
             // A linearizable read waits until the member has applied the change.
-            retry_until_ok(
-                &user,
-                Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() }),
-            )
-            .await;
+            retry_until_ok(&user, Call::get("k")).await;
         }
         all.push((kind, responses));
     }

@@ -1,11 +1,11 @@
 //! The permission matrix: users × requests × key ranges, with each response compared with etcd's.
 
 use super::pair::{ANONYMOUS, FOREIGN_TOKEN, MALFORMED_TOKEN, Pair, Step, add_user, auth, grant};
-use crate::wire::{AuthCall, Call, b};
+use crate::common::requests::{always, b, create, put, range, txn, watch_of};
+use crate::wire::{AuthCall, Call};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 
 /// `reader` can read `[a, c)` and `writer` can write it. `mixed` gets its permissions in pieces through two roles, and
 /// `nothing` has no role.
@@ -59,23 +59,10 @@ fn setup() -> Vec<Step> {
         [("root", "root"), ("reader", "r"), ("writer", "w"), ("mixed", "m1"), ("mixed", "m2")];
     steps.extend(auth(ANONYMOUS, granted.map(|(user, role)| GrantRole(user, role)).into()));
     for key in ["a", "b", "c", "k", "n", "p", "z"] {
-        steps.push((ANONYMOUS, put(key)));
+        steps.push((ANONYMOUS, Call::put(key, "v")));
     }
     steps.extend(auth(ANONYMOUS, vec![Enable]));
     steps
-}
-
-fn put(key: &str) -> Call {
-    Call::Put(pb::PutRequest { key: b(key), value: b("v"), ..Default::default() })
-}
-
-fn range(key: &str, range_end: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: b(key), range_end: b(range_end), ..Default::default() }
-}
-
-fn txn(compare: Vec<pb::Compare>, success: Vec<Op>, failure: Vec<Op>) -> pb::TxnRequest {
-    let ops = |list: Vec<Op>| list.into_iter().map(|op| pb::RequestOp { request: Some(op) });
-    pb::TxnRequest { compare, success: ops(success).collect(), failure: ops(failure).collect() }
 }
 
 /// Requests on one range. Writes stay small, so that every user sees the same state.
@@ -85,12 +72,7 @@ fn on_keys(key: &str, end: &str) -> Vec<Call> {
     let compare = pb::Compare { key: b(key), range_end: b(end), ..Default::default() };
     let write = Op::RequestPut(pb::PutRequest { key: b("a"), ..Default::default() });
     let nested = |op: Op| Op::RequestTxn(txn(vec![], vec![], vec![op]));
-    let create = RequestUnion::CreateRequest(pb::WatchCreateRequest {
-        key: b(key),
-        range_end: b(end),
-        ..Default::default()
-    });
-    let watch = vec![pb::WatchRequest { request_union: Some(create) }];
+    let watch = vec![create(watch_of(key, end))];
     let mut calls = vec![
         Call::Range(range(key, end)),
         Call::Range(pb::RangeRequest { serializable: true, count_only: true, ..range(key, end) }),
@@ -100,35 +82,27 @@ fn on_keys(key: &str, end: &str) -> Vec<Call> {
         Call::Delete(delete(true)),
         // Read-only transactions: the range is in the branch that is taken, in the branch that is not taken, and in a
         // comparison.
-        Call::Txn(txn(vec![], vec![read.clone()], vec![])),
+        Call::Txn(always(vec![read.clone()])),
         Call::Txn(txn(vec![], vec![], vec![read.clone()])),
         Call::Txn(txn(vec![compare.clone()], vec![], vec![])),
         // Transactions that write: the range is next to an allowed write, in a nested transaction, and in a nested
         // comparison.
         Call::Txn(txn(vec![compare.clone()], vec![write.clone()], vec![])),
-        Call::Txn(txn(vec![], vec![write.clone(), nested(read.clone())], vec![])),
+        Call::Txn(always(vec![write.clone(), nested(read.clone())])),
         Call::Txn(txn(vec![], vec![], vec![nested(nested(read))])),
-        Call::Txn(txn(vec![], vec![Op::RequestTxn(txn(vec![compare], vec![], vec![]))], vec![])),
-        Call::Txn(txn(vec![], vec![nested(Op::RequestDeleteRange(delete(true)))], vec![])),
+        Call::Txn(always(vec![Op::RequestTxn(txn(vec![compare], vec![], vec![]))])),
+        Call::Txn(always(vec![nested(Op::RequestDeleteRange(delete(true)))])),
     ];
     if end.is_empty() {
-        let put_prev = pb::PutRequest { prev_kv: true, ..put_request(key) };
-        calls.push(Call::Put(put_request(key)));
+        let put_prev = pb::PutRequest { prev_kv: true, ..put(key, "v") };
+        calls.push(Call::Put(put(key, "v")));
         calls.push(Call::Put(put_prev.clone()));
         // CVE-2026-44283: reading the previous value through a transaction.
-        calls.push(Call::Txn(txn(vec![], vec![Op::RequestPut(put_prev.clone())], vec![])));
-        calls.push(Call::Txn(txn(vec![], vec![nested(Op::RequestPut(put_prev))], vec![])));
-        calls.push(Call::Put(pb::PutRequest {
-            ignore_value: true,
-            value: b(""),
-            ..put_request(key)
-        }));
+        calls.push(Call::Txn(always(vec![Op::RequestPut(put_prev.clone())])));
+        calls.push(Call::Txn(always(vec![nested(Op::RequestPut(put_prev))])));
+        calls.push(Call::Put(pb::PutRequest { ignore_value: true, ..put(key, "") }));
     }
     calls
-}
-
-fn put_request(key: &str) -> pb::PutRequest {
-    pb::PutRequest { key: b(key), value: b("v"), ..Default::default() }
 }
 
 /// Requests whose permissions do not depend on keys.
@@ -161,10 +135,10 @@ fn without_keys() -> Vec<Call> {
 /// Lease 50 has no keys, 51 has a key in `[a, c)`, and 52 has a key that only root can access.
 fn on_leases() -> Vec<Call> {
     let time = |id, keys| Call::TimeToLive(pb::LeaseTimeToLiveRequest { id, keys });
-    let attach = |key: &str, lease| Call::Put(pb::PutRequest { lease, ..put_request(key) });
+    let attach = |key: &str, lease| Call::Put(pb::PutRequest { lease, ..put(key, "v") });
     let nested = |key: &str, lease| {
-        let put = Op::RequestPut(pb::PutRequest { lease, ..put_request(key) });
-        Call::Txn(txn(vec![], vec![Op::RequestTxn(txn(vec![], vec![put], vec![]))], vec![]))
+        let put = Op::RequestPut(pb::PutRequest { lease, ..put(key, "v") });
+        Call::Txn(always(vec![Op::RequestTxn(always(vec![put]))]))
     };
     vec![
         time(50, false),
@@ -191,7 +165,7 @@ fn on_leases() -> Vec<Call> {
 
 fn grant_leases() -> Vec<Step> {
     let lease = |id| Call::Grant(pb::LeaseGrantRequest { ttl: 1000, id });
-    let attach = |key: &str, lease| Call::Put(pb::PutRequest { lease, ..put_request(key) });
+    let attach = |key: &str, lease| Call::Put(pb::PutRequest { lease, ..put(key, "v") });
     // Attach at most one key to each lease, because etcd lists a lease's keys in no particular order.
     [lease(50), lease(51), lease(52), attach("a", 51), attach("z", 52)]
         .map(|call| ("root", call))
@@ -221,9 +195,7 @@ async fn keys_are_guarded_as_by_etcd() {
             if (who, key, end) == ("mixed", "b", "a") {
                 continue;
             }
-            for call in on_keys(key, end) {
-                pair.ask((who, call)).await;
-            }
+            pair.send_as(who, on_keys(key, end)).await;
         }
     }
     pair.finish(2000);
@@ -234,11 +206,11 @@ async fn keys_are_guarded_as_by_etcd() {
 async fn everything_else_is_guarded_as_by_etcd() {
     let mut pair = ready().await;
     for who in USERS {
-        pair.send_all(without_keys().into_iter().map(|call| (who, call)).collect()).await;
+        pair.send_as(who, without_keys()).await;
     }
     for who in USERS {
         pair.send_all(grant_leases()).await;
-        pair.send_all(on_leases().into_iter().map(|call| (who, call)).collect()).await;
+        pair.send_as(who, on_leases()).await;
         let revoke = |id| ("root", Call::Revoke(pb::LeaseRevokeRequest { id }));
         pair.send_all([50, 51, 52].map(revoke).into()).await;
     }
@@ -246,7 +218,7 @@ async fn everything_else_is_guarded_as_by_etcd() {
     let alarm = |action| ("root", Call::Alarm(pb::AlarmRequest { action, member_id: 1, alarm: 1 }));
     pair.ask(alarm(1)).await;
     for who in USERS {
-        pair.send_all([put("z"), put("a"), put("")].map(|call| (who, call)).into()).await;
+        pair.send_as(who, ["z", "a", ""].map(|key| Call::put(key, "v"))).await;
     }
     pair.ask(alarm(2)).await;
     pair.finish(300);
@@ -257,18 +229,11 @@ async fn everything_else_is_guarded_as_by_etcd() {
 async fn published_vulnerabilities_are_closed() {
     let mut pair = ready().await;
     pair.send_all(grant_leases()).await;
-    let nested = |op: Op| {
-        Call::Txn(txn(vec![], vec![Op::RequestTxn(txn(vec![], vec![op], vec![]))], vec![]))
-    };
+    let nested = |op: Op| Call::Txn(always(vec![Op::RequestTxn(always(vec![op]))]));
     let get = |key: &str, end: &str| Op::RequestRange(range(key, end));
-    let set = |key: &str| Op::RequestPut(put_request(key));
-    let previous = Op::RequestPut(pb::PutRequest { prev_kv: true, ..put_request("a") });
-    let leased = Op::RequestPut(pb::PutRequest { lease: 52, ..put_request("a") });
-    let from_k = RequestUnion::CreateRequest(pb::WatchCreateRequest {
-        key: b("k"),
-        range_end: b("\0"),
-        ..Default::default()
-    });
+    let set = |key: &str| Op::RequestPut(put(key, "v"));
+    let previous = Op::RequestPut(pb::PutRequest { prev_kv: true, ..put("a", "v") });
+    let leased = Op::RequestPut(pb::PutRequest { lease: 52, ..put("a", "v") });
     let (nobody, denied) = ("etcdserver: user name is empty", "etcdserver: permission denied");
     let attacks: Vec<(&'static str, Call, &str)> = vec![
         // GHSA-q8m4-xhhv-38mg: RPCs without an authorization check.
@@ -294,12 +259,12 @@ async fn published_vulnerabilities_are_closed() {
         ("reader", nested(get("a", "\0")), denied),
         ("writer", nested(set("z")), denied),
         // CVE-2026-44283: the previous value and another user's lease, through a transaction.
-        ("writer", Call::Txn(txn(vec![], vec![previous.clone()], vec![])), denied),
+        ("writer", Call::Txn(always(vec![previous.clone()])), denied),
         ("writer", nested(previous), denied),
-        ("writer", Call::Txn(txn(vec![], vec![leased.clone()], vec![])), denied),
+        ("writer", Call::Txn(always(vec![leased.clone()])), denied),
         ("writer", nested(leased), denied),
         // GHSA-xg4h-6gfc-h4m8: permission for one key, used for all later keys.
-        ("mixed", Call::Watch(vec![pb::WatchRequest { request_union: Some(from_k) }], 1), denied),
+        ("mixed", Call::Watch(vec![create(watch_of("k", "\0"))], 1), denied),
         ("mixed", Call::Range(range("k", "\0")), denied),
         ("mixed", Call::RangeStream(range("k", "\0")), denied),
     ];

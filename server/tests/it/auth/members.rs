@@ -1,12 +1,13 @@
 //! Authentication across three members: tokens and revocations apply everywhere, and users survive SIGKILL.
 
 use super::pair::{accounts, grant, revoke};
+use crate::common::servers::ours;
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
+use testbed::Cluster;
 use testbed::wait::{Polling, until};
-use testbed::{Cluster, programs};
 
 struct Members {
     cluster: Cluster,
@@ -16,9 +17,8 @@ struct Members {
 impl Members {
     fn start(extra: &[&str]) -> Members {
         let dir = tempfile::tempdir().unwrap();
-        let program = programs::server();
         let extra = [&["--bcrypt-cost=4"], extra].concat();
-        Members { cluster: Cluster::launch(program, dir.path(), 3, &extra), _dir: dir }
+        Members { cluster: ours(dir.path(), 3, &extra), _dir: dir }
     }
 
     async fn wire(&self, n: usize) -> Wire {
@@ -33,20 +33,11 @@ impl Members {
     }
 }
 
-async fn ask(wire: &Wire, call: Call) {
-    let answer = wire.call(call.clone()).await;
-    assert!(answer.contains("header"), "{call:?}: {answer}");
-}
-
-fn put(key: &'static str) -> Call {
-    Call::Put(pb::PutRequest { key: key.into(), ..Default::default() })
-}
-
 async fn set_up(wire: &Wire) {
     let mut calls = accounts("rootpw", "pw", vec![grant("r", Readwrite, "k", "")]);
     calls.push(Call::Auth(Enable));
     for call in calls {
-        ask(wire, call).await;
+        wire.ok(call).await;
     }
 }
 
@@ -65,17 +56,16 @@ async fn a_token_is_valid_on_all_members() {
         let token = members.wire(round % 3).await.login("u", "pw").await.unwrap();
         for n in 0..3 {
             let wire = members.wire((round + 1 + n) % 3).await.with_token(&token);
-            ask(&wire, put("k")).await;
+            wire.ok(Call::put("k", "")).await;
         }
     }
     // A revocation at one member takes effect at all.
     let (first, last) = (members.wire(0).await, members.wire(2).await);
-    let root = first.with_token(&first.login("root", "rootpw").await.unwrap());
-    let user = last.with_token(&last.login("u", "pw").await.unwrap());
-    ask(&user, put("k")).await;
-    ask(&root, revoke("r", "k", "")).await;
-    let range = Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() });
-    for call in [put("k"), range] {
+    let root = first.as_user("root", "rootpw").await;
+    let user = last.as_user("u", "pw").await;
+    user.ok(Call::put("k", "")).await;
+    root.ok(revoke("r", "k", "")).await;
+    for call in [Call::put("k", ""), Call::get("k")] {
         // As in etcd, a member that has not applied the revocation yet returns "revision of auth store is old", so retry.
         let refusal = loop {
             let output = user.call(call.clone()).await;
@@ -85,7 +75,7 @@ async fn a_token_is_valid_on_all_members() {
         };
         assert!(refusal.contains("permission denied"), "{refusal}");
     }
-    ask(&root, grant("r", Readwrite, "k", "")).await;
+    root.ok(grant("r", Readwrite, "k", "")).await;
     let before = auth_revision(&first).await;
     let url = &members.cluster.client_urls()[0];
     let limit = std::time::Duration::from_secs(30);
@@ -96,10 +86,10 @@ async fn a_token_is_valid_on_all_members() {
     for n in 0..3 {
         let wire = members.wire(n).await;
         assert_eq!(auth_revision(&wire).await, before, "member {n}");
-        let user = wire.with_token(&wire.login("u", "pw").await.unwrap());
-        ask(&user, put("k")).await;
-        assert!(user.call(put("z")).await.contains("permission denied"));
-        assert!(wire.call(put("k")).await.contains("user name is empty"));
+        let user = wire.as_user("u", "pw").await;
+        user.ok(Call::put("k", "")).await;
+        assert!(user.call(Call::put("z", "")).await.contains("permission denied"));
+        assert!(wire.call(Call::put("k", "")).await.contains("user name is empty"));
         assert!(wire.login("u", "wrong").await.is_err());
     }
 }
@@ -114,17 +104,17 @@ async fn a_signed_token_outlives_its_members() {
     set_up(&members.wire(0).await).await;
     let token = members.wire(1).await.login("u", "pw").await.unwrap();
     for n in 0..3 {
-        ask(&members.wire(n).await.with_token(&token), put("k")).await;
+        members.wire(n).await.with_token(&token).ok(Call::put("k", "")).await;
     }
     members.crash();
     for n in 0..3 {
         let user = members.wire(n).await.with_token(&token);
-        ask(&user, put("k")).await;
-        assert!(user.call(put("z")).await.contains("permission denied"));
+        user.ok(Call::put("k", "")).await;
+        assert!(user.call(Call::put("z", "")).await.contains("permission denied"));
     }
     let forged = token.replacen('.', ".e30", 1);
     let wire = members.wire(0).await.with_token(&forged);
-    assert!(wire.call(put("k")).await.contains("invalid auth token"));
+    assert!(wire.call(Call::put("k", "")).await.contains("invalid auth token"));
 }
 
 /// Expiry deletes a lease's keys regardless of who wrote them. A user with the required permissions can keep them alive.
@@ -133,11 +123,10 @@ async fn leases_expire_under_authentication() {
     let members = Members::start(&[]);
     let wire = members.wire(1).await;
     set_up(&wire).await;
-    let user = wire.with_token(&wire.login("u", "pw").await.unwrap());
-    ask(&user, Call::Grant(pb::LeaseGrantRequest { ttl: 2, id: 7 })).await;
-    ask(&user, Call::Put(pb::PutRequest { key: "k".into(), lease: 7, ..Default::default() })).await;
+    let user = wire.as_user("u", "pw").await;
+    user.ok(Call::Grant(pb::LeaseGrantRequest { ttl: 2, id: 7 })).await;
+    user.ok(Call::Put(pb::PutRequest { key: "k".into(), lease: 7, ..Default::default() })).await;
     assert!(user.call(Call::KeepAlive(7)).await.contains("ttl: 2"));
-    let range = || Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() });
-    let is_gone = async || user.call(range()).await.contains("count: 0");
+    let is_gone = async || user.call(Call::get("k")).await.contains("count: 0");
     until("the key to expire with its lease", Polling::secs(60).every_ms(100), is_gone).await;
 }

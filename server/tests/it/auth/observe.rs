@@ -1,10 +1,10 @@
 //! Revokes the permission of an election observer, compared with etcd 3.7.4.
 
 use super::pair::{accounts, grant, revoke};
-use crate::wire::{AuthCall, Call, Wire, b};
+use crate::common::requests::b;
+use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Read;
-use quorate_proto::etcdserverpb as pb;
 use quorate_proto::v3electionpb::LeaderRequest;
 use quorate_proto::v3electionpb::election_client::ElectionClient;
 use std::path::Path;
@@ -14,7 +14,7 @@ use testbed::{Cluster, Version, programs, reference};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn proclaimed(value: &str) -> Call {
-    Call::Put(pb::PutRequest { key: b("e/1"), value: b(value), ..Default::default() })
+    Call::put("e/1", value)
 }
 
 /// Returns what an observer receives: the leader, and then whatever follows a proclamation made after the revocation.
@@ -26,8 +26,8 @@ async fn responses(program: &Path, dir: &Path) -> (String, Option<String>) {
     for call in calls {
         assert!(open.call(call).await.contains("header"));
     }
-    let root = open.with_token(&open.login("root", "root").await.unwrap());
-    let user = open.with_token(&open.login("u", "u").await.unwrap());
+    let root = open.as_user("root", "root").await;
+    let user = open.as_user("u", "u").await;
     root.call(proclaimed("first")).await;
     let mut election = ElectionClient::new(user.channel());
     let request = user.request(LeaderRequest { name: b("e") });

@@ -1,11 +1,12 @@
 //! Quorate and etcd 3.7.4 side by side, with the same users logged in to both.
 
+use crate::common::requests::b;
+use crate::common::servers::launch_both;
 use crate::wire::{AuthCall, Call, Wire, mask};
-use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions, permission::Type};
 use quorate_proto::etcdserverpb as pb;
 use std::collections::HashMap;
-use testbed::{Cluster, Version, programs, reference};
+use testbed::Cluster;
 
 /// Sends no token. This constant and the next two can be used in place of a user name.
 pub const ANONYMOUS: &str = "";
@@ -21,8 +22,7 @@ pub type Step = (&'static str, Call);
 pub struct Pair {
     pub ours: Wire,
     pub theirs: Wire,
-    _our_cluster: Cluster,
-    _their_cluster: Cluster,
+    _clusters: [Cluster; 2],
     _dir: tempfile::TempDir,
     tokens: HashMap<&'static str, (String, String)>,
     n_requests: usize,
@@ -34,15 +34,11 @@ impl Pair {
     pub async fn start(extra: &[&str]) -> Pair {
         let dir = tempfile::tempdir().unwrap();
         let extra = [&["--bcrypt-cost=4"], extra].concat();
-        let quorate = programs::server();
-        let our_cluster = Cluster::launch(quorate, &dir.path().join("quorate"), 1, &extra);
-        let etcd = reference(Version::V3_7_4, "etcd");
-        let their_cluster = Cluster::launch(&etcd, &dir.path().join("etcd"), 1, &extra);
+        let clusters = launch_both(dir.path(), 1, &extra);
         Pair {
-            ours: Wire::connect(&our_cluster.client_urls()[0]).await,
-            theirs: Wire::connect(&their_cluster.client_urls()[0]).await,
-            _our_cluster: our_cluster,
-            _their_cluster: their_cluster,
+            ours: Wire::connect(&clusters[0].client_urls()[0]).await,
+            theirs: Wire::connect(&clusters[1].client_urls()[0]).await,
+            _clusters: clusters,
             _dir: dir,
             tokens: HashMap::new(),
             n_requests: 0,
@@ -97,6 +93,13 @@ impl Pair {
         }
     }
 
+    /// Sends requests as one user.
+    pub async fn send_as(&mut self, who: &'static str, calls: impl IntoIterator<Item = Call>) {
+        for call in calls {
+            self.ask((who, call)).await;
+        }
+    }
+
     /// Asserts that at least `least` requests were sent and that no responses differed.
     pub fn finish(&self, least: usize) {
         let (n, found) = (self.n_requests, &self.differences);
@@ -136,8 +139,7 @@ pub fn change_password(name: &str, password: &str) -> Call {
 }
 
 pub fn grant(role: &str, kind: Type, key: &str, range_end: &str) -> Call {
-    let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
-    let perm = Permission { perm_type: kind as i32, key: bytes(key), range_end: bytes(range_end) };
+    let perm = Permission { perm_type: kind as i32, key: b(key), range_end: b(range_end) };
     Call::Auth(AuthCall::Grant(pb::AuthRoleGrantPermissionRequest {
         name: role.to_owned(),
         perm: Some(perm),
@@ -147,8 +149,8 @@ pub fn grant(role: &str, kind: Type, key: &str, range_end: &str) -> Call {
 pub fn revoke(role: &str, key: &str, range_end: &str) -> Call {
     Call::Auth(AuthCall::Revoke(pb::AuthRoleRevokePermissionRequest {
         role: role.to_owned(),
-        key: Bytes::copy_from_slice(key.as_bytes()),
-        range_end: Bytes::copy_from_slice(range_end.as_bytes()),
+        key: b(key),
+        range_end: b(range_end),
     }))
 }
 

@@ -1,7 +1,8 @@
 //! Fuzzes permissions with random ranges and every special form of range end. Quorate and etcd must allow the same requests.
 
 use super::pair::{ANONYMOUS, Pair, add_user, auth, grant, revoke};
-use crate::wire::{AuthCall, Call, b};
+use crate::common::requests::b;
+use crate::wire::{AuthCall, Call};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use rand::rngs::StdRng;
@@ -53,9 +54,8 @@ async fn random_range_permissions_match_etcd() {
     println!("QUORATE_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let mut pair = Pair::start(&[]).await;
-    for call in [add_user("root", "root"), add_user("u", "u")] {
-        pair.ask((ANONYMOUS, call)).await;
-    }
+    let calls = [add_user("root", "root"), add_user("u", "u")];
+    pair.send_as(ANONYMOUS, calls).await;
     use AuthCall::{Enable, GrantRole, RoleAdd};
     let calls = vec![
         RoleAdd("r"),
@@ -69,8 +69,7 @@ async fn random_range_permissions_match_etcd() {
     pair.login("root", "root").await;
     pair.login("u", "u").await;
     for key in EDGES.iter().filter(|key| !key.is_empty()) {
-        let put = pb::PutRequest { key: b(key), value: b("v"), ..Default::default() };
-        pair.ask(("root", Call::Put(put))).await;
+        pair.ask(("root", Call::put(key, "v"))).await;
     }
     let mut granted: Vec<(&str, &str, &str)> = Vec::new();
     for _ in 0..ROUNDS {

@@ -1,25 +1,11 @@
 //! Passwords and tokens appear neither in the debug log nor in plaintext on disk.
 
 use super::pair::{add_user, change_password};
+use crate::common::files::tree;
+use crate::common::servers::ours;
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole};
 use quorate_proto::etcdserverpb as pb;
-use std::path::Path;
-use testbed::{Cluster, programs};
-
-fn files(dir: &Path) -> Vec<std::path::PathBuf> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
-    }
-    found
-}
-
-fn holds(path: &Path, secret: &str) -> bool {
-    let bytes = std::fs::read(path).unwrap_or_default();
-    memchr::memmem::find(&bytes, secret.as_bytes()).is_some()
-}
 
 /// Runs a scenario with correct and wrong passwords. Returns all passwords and tokens that were used.
 async fn run_scenario(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
@@ -50,19 +36,17 @@ async fn run_scenario(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
     tokens.push(wire.login("u", new).await.unwrap());
     tokens.push("Forged-token-6.77".to_owned());
     for token in &tokens {
-        let range = pb::RangeRequest { key: "k".into(), ..Default::default() };
-        wire.with_token(token).call(Call::Range(range)).await;
+        wire.with_token(token).call(Call::get("k")).await;
     }
     (passwords.into(), tokens)
 }
 
 async fn check(extra: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
-    let program = programs::server();
     // Log everything, and treat every request as slow.
     let verbose_flags =
         ["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"];
-    let mut cluster = Cluster::launch(program, dir.path(), 1, &[&verbose_flags, extra].concat());
+    let mut cluster = ours(dir.path(), 1, &[&verbose_flags, extra].concat());
     let wire = Wire::connect(&cluster.client_urls()[0]).await;
     let (passwords, tokens) = run_scenario(&wire).await;
     cluster.stop().unwrap();
@@ -76,9 +60,11 @@ async fn check(extra: &[&str]) {
         assert!(!text.contains(secret), "{secret} in the log:\n{text}");
     }
     assert!(!text.contains("$2a$"), "a hash in the log:\n{text}");
-    for path in files(dir.path()) {
+    for (path, contents) in tree(dir.path()) {
+        let contents = contents.unwrap_or_default();
         for secret in &passwords {
-            assert!(!holds(&path, secret), "{secret} in {}", path.display());
+            let found = memchr::memmem::find(&contents, secret.as_bytes());
+            assert!(found.is_none(), "{secret} in {}", path.display());
         }
     }
 }

@@ -1,13 +1,14 @@
 //! A watch is cancelled when its user loses permission. etcd does not do this.
 
 use super::pair::{accounts, add_user, change_password, grant, revoke};
-use crate::wire::{AuthCall, Call, Wire, b};
+use crate::common::requests::{create, watch_of};
+use crate::common::servers::ours;
+use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Disable, Enable, GrantRole, RevokeRole, RoleAdd, UserDelete};
 use quorate_proto::authpb::permission::Type::{Read, Write};
 use quorate_proto::etcdserverpb as pb;
-use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::time::Duration;
-use testbed::{Cluster, programs};
+use testbed::Cluster;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
@@ -36,8 +37,7 @@ impl WatchStream {
         let (requests, queue) = mpsc::channel(16);
         let queue = tokio_stream::wrappers::ReceiverStream::new(queue);
         // The response headers arrive with the first message, so create a watch first.
-        let create = pb::WatchCreateRequest { key: b("mark"), ..Default::default() };
-        requests.send(wrap(create)).await.unwrap();
+        requests.send(create(watch_of("mark", ""))).await.unwrap();
         let answers = wire.watch_stream(queue).await.unwrap();
         WatchStream { requests, answers }
     }
@@ -49,9 +49,7 @@ impl WatchStream {
 
     /// Creates a watch and returns its id.
     async fn watch(&mut self, key: &str, range_end: &str) -> i64 {
-        let create =
-            pb::WatchCreateRequest { key: b(key), range_end: b(range_end), ..Default::default() };
-        self.requests.send(wrap(create)).await.unwrap();
+        self.requests.send(create(watch_of(key, range_end))).await.unwrap();
         let created = self.next().await;
         assert!(created.created && !created.canceled, "{created:?}");
         created.watch_id
@@ -65,39 +63,28 @@ impl WatchStream {
     }
 }
 
-fn wrap(create: pb::WatchCreateRequest) -> pb::WatchRequest {
-    pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
-}
-
-async fn ask(wire: &Wire, call: Call) {
-    let answer = wire.call(call.clone()).await;
-    assert!(answer.contains("header"), "{call:?}: {answer}");
-}
-
 async fn put(wire: &Wire, key: &str) {
-    let put = pb::PutRequest { key: b(key), value: b("v"), ..Default::default() };
-    ask(wire, Call::Put(put)).await;
+    wire.ok(Call::put(key, "v")).await;
 }
 
 /// A member with root and with user `u`, which may read `[k, m)` and `mark`.
 async fn fixture() -> Fixture {
     let dir = tempfile::tempdir().unwrap();
-    let program = programs::server();
-    let cluster = Cluster::launch(program, dir.path(), 1, &["--bcrypt-cost=4"]);
+    let cluster = ours(dir.path(), 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
     let mut calls =
         accounts("rootpw", "pw", vec![grant("r", Read, "k", "m"), grant("r", Read, "mark", "")]);
     calls.push(Call::Auth(Enable));
     for call in calls {
-        ask(&open, call).await;
+        open.ok(call).await;
     }
-    let root = open.with_token(&open.login("root", "rootpw").await.unwrap());
+    let root = open.as_user("root", "rootpw").await;
     Fixture { _cluster: cluster, _dir: dir, open, root }
 }
 
 impl Fixture {
     async fn user(&self) -> Wire {
-        self.open.with_token(&self.open.login("u", "pw").await.unwrap())
+        self.open.as_user("u", "pw").await
     }
 }
 
@@ -124,7 +111,7 @@ async fn revoking_a_permission_cancels_its_watches() {
         let event = watching.next().await;
         assert_eq!((event.watch_id, event.events.len()), (id, 1), "{event:?}");
         // The revocation and the put are consecutive log entries. The put must not be delivered.
-        ask(root, loss.clone()).await;
+        root.ok(loss.clone()).await;
         put(root, "k1").await;
         put(root, "mark").await;
         if keeps_mark {
@@ -138,7 +125,7 @@ async fn revoking_a_permission_cancels_its_watches() {
             }
         }
         for call in undo {
-            ask(root, call).await;
+            root.ok(call).await;
         }
     }
 }
@@ -147,16 +134,16 @@ async fn revoking_a_permission_cancels_its_watches() {
 #[tokio::test]
 async fn enabling_auth_cancels_anonymous_watches() {
     let fixture = fixture().await;
-    ask(&fixture.root, Call::Auth(Disable)).await;
+    fixture.root.ok(Call::Auth(Disable)).await;
     let mut watching = WatchStream::open(&fixture.open).await;
     watching.next().await;
     let id = watching.watch("k", "").await;
     for call in [Call::Auth(RoleAdd("new")), grant("new", Read, "k", "")] {
-        ask(&fixture.open, call).await;
+        fixture.open.ok(call).await;
     }
     put(&fixture.open, "k").await;
     assert_eq!(watching.next().await.watch_id, id);
-    ask(&fixture.open, Call::Auth(Enable)).await;
+    fixture.open.ok(Call::Auth(Enable)).await;
     let mut ended = [watching.next().await, watching.next().await];
     ended.sort_by_key(|end| end.watch_id);
     for (n, end) in ended.iter().enumerate() {
@@ -164,10 +151,6 @@ async fn enabling_auth_cancels_anonymous_watches() {
         assert_eq!((end.watch_id, end.canceled, end.cancel_reason.as_str()), expected);
     }
     // The stream stays open, and rejects a new watch with the same error.
-    watching
-        .requests
-        .send(wrap(pb::WatchCreateRequest { key: b("k"), ..Default::default() }))
-        .await
-        .unwrap();
+    watching.requests.send(create(watch_of("k", ""))).await.unwrap();
     watching.assert_canceled(-1, NO_USER).await;
 }

@@ -4,7 +4,7 @@
 use super::raw::{ask, post, send};
 use super::scrape::Scrape;
 use testbed::wait::{Polling, block_until, require};
-use testbed::{Cluster, Version, programs, reference};
+use testbed::{Cluster, both_servers};
 
 /// A metric, its type, its required labels, and required label values.
 type RequiredMetric =
@@ -74,8 +74,7 @@ fn missing(scrape: &Scrape) -> Vec<String> {
 #[test]
 fn metrics_for_etcds_dashboard_and_alerts_exist() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = programs::server().to_owned();
-    for (kind, program) in [("ours", quorate), ("etcd", reference(Version::V3_7_4, "etcd"))] {
+    for (kind, program) in both_servers() {
         let mut cluster =
             Cluster::launch(&program, &dir.path().join(kind), 3, &["--metrics=extensive"]);
         let url = cluster.members[0].client_url.clone();

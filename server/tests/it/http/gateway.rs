@@ -1,19 +1,18 @@
 //! Sends curl-style requests to every gateway path, and compares status, headers and body with etcd 3.7.4.
 
 use super::raw::{HttpRequest, ask, get, post};
+use crate::common::servers::launch_both;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Cluster, Version, programs, reference, wait_for};
+use testbed::{Cluster, wait_for};
 
 type Table = Vec<(&'static str, HttpRequest)>;
 
 /// One member of each server, with the same flags.
 pub fn both(dir: &Path, extra: &[&str]) -> (Cluster, Cluster) {
-    let start = |program: &Path, name: &str| Cluster::launch(program, &dir.join(name), 1, extra);
-    let ours = start(programs::server(), "ours");
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), "etcd");
+    let [ours, etcd] = launch_both(dir, 1, extra);
     // A member is healthy before it has set the cluster and storage versions that `/version` reports.
     for cluster in [&ours, &etcd] {
         let has_versions = || {
@@ -24,6 +23,14 @@ pub fn both(dir: &Path, extra: &[&str]) -> (Cluster, Cluster) {
         wait_for("the cluster and storage versions", has_versions).unwrap();
     }
     (ours, etcd)
+}
+
+/// Asserts that `seen` returns the same for the client URL of each server.
+#[track_caller]
+pub fn assert_same(extra: &[&str], seen: impl Fn(&str) -> String) {
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), extra);
+    assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
 }
 
 /// Sends the same requests to both servers, and reports all differences together.
@@ -39,57 +46,54 @@ pub fn compare(ours: &str, etcds: &str, table: &Table) {
 }
 
 fn kv() -> Table {
+    let put = |body: &str| post("/v3/kv/put", body);
+    let range = |body: &str| post("/v3/kv/range", body);
+    let txn = |body: &str| post("/v3/kv/txn", body);
     vec![
-        ("put", post("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#)),
-        ("put prev", post("/v3/kv/put", r#"{"key":"Zm9v","value":"+/8=","prev_kv":true}"#)),
-        ("put camel case", post("/v3/kv/put", r#"{"key":"Zm8","value":"-_8","prevKv":true}"#)),
-        ("put followed by a second object", post("/v3/kv/put", r#"{"key":"Zm9vMg=="} {"key":""}"#)),
-        ("put unknown fields", post("/v3/kv/put", r#"{"key":"Zm9v","x":[1,{"y":"]"}],"z":null}"#)),
-        ("put number forms", post("/v3/kv/put", r#"{"key":"Zm9v","lease":"1.0e2"}"#)),
-        ("put big bare number", post("/v3/kv/put", r#"{"key":"YQ==","lease":9007199254740993}"#)),
-        ("put nothing", post("/v3/kv/put", "")),
-        ("put empty object", post("/v3/kv/put", "{}")),
-        ("put blanks", post("/v3/kv/put", " \r\n\t")),
-        ("range", post("/v3/kv/range", r#"{"key":"Zm9v"}"#)),
-        ("range all", post("/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#)),
+        ("put", put(r#"{"key":"Zm9v","value":"YmFy"}"#)),
+        ("put prev", put(r#"{"key":"Zm9v","value":"+/8=","prev_kv":true}"#)),
+        ("put camel case", put(r#"{"key":"Zm8","value":"-_8","prevKv":true}"#)),
+        ("put followed by a second object", put(r#"{"key":"Zm9vMg=="} {"key":""}"#)),
+        ("put unknown fields", put(r#"{"key":"Zm9v","x":[1,{"y":"]"}],"z":null}"#)),
+        ("put number forms", put(r#"{"key":"Zm9v","lease":"1.0e2"}"#)),
+        ("put big bare number", put(r#"{"key":"YQ==","lease":9007199254740993}"#)),
+        ("put nothing", put("")),
+        ("put empty object", put("{}")),
+        ("put blanks", put(" \r\n\t")),
+        ("range", range(r#"{"key":"Zm9v"}"#)),
+        ("range all", range(r#"{"key":"AA==","range_end":"AA=="}"#)),
         (
             "range options",
-            post(
-                "/v3/kv/range",
+            range(
                 r#"{"key":"AA==","range_end":"AA==","limit":1,"sort_order":"DESCEND","sort_target":3,"keys_only":true}"#,
             ),
         ),
-        ("range count", post("/v3/kv/range", r#"{"key":"Zm9v","countOnly":true}"#)),
-        ("range missing", post("/v3/kv/range", r#"{"key":"bWlzc2luZw=="}"#)),
-        ("range future", post("/v3/kv/range", r#"{"key":"Zm9v","revision":"999"}"#)),
-        ("range enum by unknown name", post("/v3/kv/range", r#"{"key":"Zm9v","sort_order":"X"}"#)),
-        ("range enum by unknown number", post("/v3/kv/range", r#"{"key":"Zm9v","sort_order":9}"#)),
+        ("range count", range(r#"{"key":"Zm9v","countOnly":true}"#)),
+        ("range missing", range(r#"{"key":"bWlzc2luZw=="}"#)),
+        ("range future", range(r#"{"key":"Zm9v","revision":"999"}"#)),
+        ("range enum by unknown name", range(r#"{"key":"Zm9v","sort_order":"X"}"#)),
+        ("range enum by unknown number", range(r#"{"key":"Zm9v","sort_order":9}"#)),
         (
             "txn",
-            post(
-                "/v3/kv/txn",
+            txn(
                 r#"{"compare":[{"target":"VERSION","result":"GREATER","key":"Zm9v","version":"0"}],
                    "success":[{"request_put":{"key":"dA==","value":"MQ=="}},{"requestRange":{"key":"Zm9v"}},
                    {"request_txn":{"success":[{"request_delete_range":{"key":"bm9uZQ=="}}]}}]}"#,
             ),
         ),
-        ("empty txn", post("/v3/kv/txn", "{}")),
+        ("empty txn", txn("{}")),
         (
             "txn takes the failure branch",
-            post(
-                "/v3/kv/txn",
+            txn(
                 r#"{"compare":[{"target":2,"key":"Zm9v","mod_revision":0}],"failure":[{"request_range":{"key":"Zm9v"}}]}"#,
             ),
         ),
-        (
-            "txn two targets",
-            post("/v3/kv/txn", r#"{"compare":[{"version":"0","key":"Zg==","mod_revision":3}]}"#),
-        ),
+        ("txn two targets", txn(r#"{"compare":[{"version":"0","key":"Zg==","mod_revision":3}]}"#)),
         ("delete", post("/v3/kv/deleterange", r#"{"key":"Zm9vMg==","prev_kv":true}"#)),
         ("delete none", post("/v3/kv/deleterange", r#"{"key":"Zm9vMg=="}"#)),
         ("compact", post("/v3/kv/compaction", r#"{"revision":3}"#)),
         ("compact again", post("/v3/kv/compaction", r#"{"revision":3}"#)),
-        ("range compacted", post("/v3/kv/range", r#"{"key":"Zm9v","revision":1}"#)),
+        ("range compacted", range(r#"{"key":"Zm9v","revision":1}"#)),
     ]
 }
 

@@ -2,8 +2,8 @@
 
 use super::raw::{ask, post};
 use super::scrape::Scrape;
-use std::path::Path;
-use testbed::{Cluster, Plan, Version, docs, programs, reference};
+use crate::common::servers::{launch_both, ours};
+use testbed::{Cluster, docs};
 
 /// The metrics that a fresh member must expose: those without labels, and labelled ones that have a value from the start.
 const REFERENCE: &str = include_str!("metric_reference.txt");
@@ -23,11 +23,6 @@ fn is_absent(absent: &[String], name: &str) -> bool {
         Some(prefix) => name.starts_with(prefix),
         None => pattern == name,
     })
-}
-
-fn start(program: &Path, dir: &Path, members: usize, extra: &[String]) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members, dir, extra }).unwrap()
 }
 
 /// Sends a few requests of every kind, so that each labelled metric gets a value.
@@ -62,10 +57,7 @@ fn exercise(cluster: &Cluster) -> Scrape {
 #[ignore = "long"]
 fn names_types_labels_and_buckets_are_etcds() {
     let dir = tempfile::tempdir().unwrap();
-    let extra = ["--metrics=extensive".to_owned()];
-    let quorate = programs::server();
-    let ours = start(quorate, &dir.path().join("ours"), 3, &extra);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 3, &extra);
+    let [ours, etcd] = launch_both(dir.path(), 3, &["--metrics=extensive"]);
     let (ours, etcd) = (exercise(&ours), exercise(&etcd));
     let absent = absent();
     let mut differences = Vec::new();
@@ -99,8 +91,7 @@ fn names_types_labels_and_buckets_are_etcds() {
 #[test]
 fn a_fresh_member_shows_the_reference_list() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = programs::server();
-    let cluster = start(quorate, dir.path(), 1, &[]);
+    let cluster = ours(dir.path(), 1, &[]);
     let scrape = Scrape::of(&cluster.members[0].client_url);
     let absent = absent();
     let mut n = 0;

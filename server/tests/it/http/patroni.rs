@@ -1,6 +1,6 @@
 //! Replays the request sequences of gateway-only clients (Patroni and Python's `etcd3-py`), comparing each step with etcd 3.7.4.
 
-use super::gateway::both;
+use super::gateway::assert_same;
 use super::raw::{HttpRequest, HttpResponse, ask, get, mask, post, send};
 
 /// Sends requests and records the responses.
@@ -45,9 +45,7 @@ impl Client<'_> {
 /// reads the full state, and keeps one watch on all of it.
 #[test]
 fn patroni_is_served() {
-    let dir = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(dir.path(), &[]);
-    let seen = |url: &str| {
+    assert_same(&[], |url| {
         let mut client = Client::new(url);
         client.seen.push(ask(url, &get("/version")).seen());
         let members = ask(url, &post("/v3/cluster/member/list", "{}"));
@@ -84,16 +82,13 @@ fn patroni_is_served() {
         client.seen.extend(watch.lines(1));
         client.ask("/v3/lease/keepalive", &keep);
         client.seen(&[&lease])
-    };
-    assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
+    });
 }
 
 /// Creates users, enables authentication, logs in, gets 401 and 403, and disables it again.
 #[test]
 fn users_are_served() {
-    let dir = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(dir.path(), &["--bcrypt-cost=4"]);
-    let seen = |url: &str| {
+    assert_same(&["--bcrypt-cost=4"], |url| {
         let mut client = Client::new(url);
         for (path, body) in [
             ("/v3/auth/status", "{}"),
@@ -139,16 +134,13 @@ fn users_are_served() {
         client.ask("/v3/auth/role/delete", r#"{"name":"r"}"#);
         client.ask("/v3/auth/disable", "{}");
         client.seen(&[&token, &root])
-    };
-    assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
+    });
 }
 
 /// Includes blocking requests and a stream.
 #[test]
 fn locks_and_elections_are_served() {
-    let dir = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(dir.path(), &[]);
-    let seen = |url: &str| {
+    assert_same(&[], |url| {
         let mut client = Client::new(url);
         client.ask("/v3/lease/grant", r#"{"TTL":600,"ID":7}"#);
         client.ask("/v3/election/leader", r#"{"name":"eA=="}"#);
@@ -168,6 +160,5 @@ fn locks_and_elections_are_served() {
         client.ask("/v3/election/resign", "{}");
         client.ask("/v3/election/proclaim", "{}");
         client.seen(&[])
-    };
-    assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
+    });
 }

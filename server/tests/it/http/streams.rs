@@ -1,6 +1,6 @@
 //! Gateway streams over HTTP: they are flushed line by line, and either side can end them.
 
-use super::gateway::both;
+use super::gateway::{assert_same, both};
 use super::raw::{ask, mask, normalized_headers, post, send};
 use std::time::Duration;
 
@@ -9,9 +9,7 @@ use testbed::wait::block_until;
 /// A watch delivers past and new events as in etcd, flushing each line immediately.
 #[test]
 fn watch_equals_etcds() {
-    let dir = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(dir.path(), &[]);
-    let seen = |url: &str| {
+    assert_same(&[], |url| {
         let put = |body: &str| assert_eq!(ask(url, &post("/v3/kv/put", body)).status, 200);
         put(r#"{"key":"Zm9v","value":"MQ=="}"#);
         let create = r#"{"create_request":{"key":"Zm9v","start_revision":"1","prev_kv":true}}"#;
@@ -23,16 +21,13 @@ fn watch_equals_etcds() {
         assert_eq!(ask(url, &post("/v3/kv/deleterange", r#"{"key":"Zm9v"}"#)).status, 200);
         lines.extend(watch.lines(1));
         mask(&lines.join("\n"))
-    };
-    assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
+    });
 }
 
 /// Covers a compacted revision, an empty range and a negative revision.
 #[test]
 fn rejected_watches_match_etcd() {
-    let dir = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(dir.path(), &[]);
-    let seen = |url: &str| {
+    assert_same(&[], |url| {
         for value in ["MQ==", "Mg=="] {
             let put = format!(r#"{{"key":"Zm9v","value":"{value}"}}"#);
             assert_eq!(ask(url, &post("/v3/kv/put", &put)).status, 200);
@@ -49,8 +44,7 @@ fn rejected_watches_match_etcd() {
             lines.extend(send(url, &post("/v3/watch", create)).lines(n));
         }
         mask(&lines.join("\n"))
-    };
-    assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
+    });
 }
 
 /// A snapshot through the gateway is a bbolt file followed by its SHA-256.
