@@ -138,17 +138,18 @@ impl Target {
         members.sort_by_key(|member| (member.endpoints.is_empty(), member.pid.is_none()));
         let first = members.remove(0);
         members.retain(|member| member.pid.is_some() || first.pid.is_none());
-        let mut target = Target::of_member(first, Vec::new())?;
-        if intent == Intent::Watch {
-            for other in
-                members.into_iter().flat_map(|member| Target::of_member(member, Vec::new()))
-            {
-                target.endpoints.extend(other.endpoints);
-                target.metrics_urls.extend(other.metrics_urls);
-            }
-            target.notes =
-                vec![format!("using this host's members at {}", target.endpoints.join(", "))];
+        let first = Target::of_member(first, Vec::new());
+        if intent == Intent::Use {
+            return first;
         }
+        let mut others = members.into_iter().flat_map(|it| Target::of_member(it, Vec::new()));
+        // A member whose port is taken must not hide the others.
+        let mut target = first.or_else(|error| others.next().ok_or(error))?;
+        for other in others {
+            target.endpoints.extend(other.endpoints);
+            target.metrics_urls.extend(other.metrics_urls);
+        }
+        target.notes[0] = format!("using this host's members at {}", target.endpoints.join(", "));
         Ok(target)
     }
 
