@@ -74,7 +74,7 @@ fn copy_volumes(node: &Node, name: &str, server: Server) -> Result<()> {
         let is_own = member.peer_ur_ls.iter().all(|url| url.contains("-copy.svc"));
         ensure!(is_own && before.1.iter().all(|old| old.id != member.id), "{member:?}");
     }
-    check_store(&copy.release, original.cluster_id)?;
+    check_store(&copy.release, copy.cluster_id, original.cluster_id)?;
 
     let after = state(&original.release)?;
     ensure!(after == before, "the term and the members were {before:?}, and are {after:?}");
@@ -107,16 +107,18 @@ fn copy_volume(from: &Release<'_>, to: &Release<'_>, pod: usize) -> Result<()> {
     to.namespace.apply(&format!("{volume}\n{claim}"))
 }
 
-/// The store has both clusters, the recovery has added nothing to the original's backups, and
-/// `latest` is not taken to mean the copy. The backup pod reports on its own cluster.
-fn check_store(copy: &Release<'_>, original_id: u64) -> Result<()> {
+/// The store has both clusters, and the recovery has added nothing to the original's backups. `latest`
+/// means the copy only if the copy is named, as in its pods. The backup pod reports on its own cluster.
+fn check_store(copy: &Release<'_>, copy_id: u64, original_id: u64) -> Result<()> {
     let agent = |command| {
         copy.namespace.kubectl(&format!("exec db-0 -c agent -- quorate backup {command}"))
     };
     let list = agent(format!("list --cluster-id {original_id:x} --output json"))?;
     ensure!(list.contains("snapshot") && !list.contains("rescued"), "{list}");
+    let fetched = agent("fetch latest /tmp/latest.db".into())?;
+    ensure!(fetched.contains(&format!("of timeline {copy_id:x}.")), "{fetched}");
     // The pod's variable names the copy, so the flag replaces it with an address that neither cluster has.
-    let error = agent("fetch latest /tmp/latest.db --endpoints 127.0.0.1:1".into())
+    let error = agent("fetch latest /tmp/unnamed.db --endpoints 127.0.0.1:1".into())
         .err()
         .context("one cluster is live")?;
     ensure!(error.to_string().contains("backups of 2 clusters"), error);
