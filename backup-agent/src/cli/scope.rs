@@ -1,10 +1,13 @@
 //! Whose backups a command reads: those of `--cluster-id`, or else those of the cluster that the user has named.
 
-use quorate_backup::catalogue::succession::{has_only_neighbours, live_clusters, relatives};
+use quorate_backup::catalogue::succession::{
+    has_only_neighbours, live_clusters, may_have_come_back_empty, relatives,
+};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::timeline_name::cluster_of;
-use quorate_context::connection::Connection;
+use quorate_cluster::connection::includes;
+use quorate_context::connection::{Connection, DEFAULT_ENDPOINT};
 
 /// What a named cluster means to a command that reads a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,8 +41,13 @@ impl NamedCluster {
         }
         let named = Box::pin(connection.named()).await?;
         let has_its_address = |timeline: &str| {
-            let mut members = catalogue.newest_of(timeline).into_iter().flat_map(|it| &it.members);
-            members.any(|member| named.is_at(&member.client_urls))
+            let members = catalogue.newest_of(timeline).into_iter().flat_map(|it| &it.members);
+            let mut urls = Vec::from_iter(members.flat_map(|member| member.client_urls.clone()));
+            if live.len() > 1 {
+                // Every host has the default endpoint, so it cannot tell clusters apart.
+                urls.retain(|url| !includes(std::slice::from_ref(url), DEFAULT_ENDPOINT));
+            }
+            named.is_at(&urls)
         };
         if let [only] = live[..]
             && (connection.service_in_use().is_some() || has_its_address(only))
@@ -57,14 +65,16 @@ impl NamedCluster {
             own.clone_from(&live);
             own.retain(|it| family.contains(cluster_of(it)) || has_its_address(it));
         }
-        match own[..] {
-            [] => self.without_backups(&named.describe(), id),
-            // If two share an address, one may have come back without its data, and the operator has to choose.
-            [only] if live.len() > 1 && has_only_neighbours(catalogue, cluster_of(only)) => {
-                Some(cluster_of(only).to_owned())
-            }
-            _ => None,
-        }
+        let cluster = match own[..] {
+            [] => return self.without_backups(&named.describe(), id),
+            [only] if live.len() > 1 => cluster_of(only),
+            _ => return None,
+        };
+        // It may have come back without its data, and then the operator has to choose.
+        let shares_an_address = !has_only_neighbours(catalogue, cluster)
+            || live.iter().any(|it| cluster_of(it) != cluster && has_its_address(it));
+        let may_be_empty = self == Self::Preferred && may_have_come_back_empty(catalogue, cluster);
+        if shares_an_address || may_be_empty { None } else { Some(cluster.to_owned()) }
     }
 
     /// `id` is `None` if the cluster at `endpoints` is down, which is when the store is needed most.

@@ -130,6 +130,11 @@ fn a_named_cluster_is_the_default_of_cluster_id() {
     site.run(&format!("backup now {other}")).ok();
     site.assert_refuses("history /who/", "backups of 2 clusters");
     site.run(&format!("history /who/ {wanted}")).ok();
+    // Until the first cluster shows a sign of life, the second may be the first without its data.
+    let fetch = format!("backup fetch latest latest.db {other}");
+    site.assert_refuses(&fetch, "backups of 2 clusters");
+    site.run(&format!("backup now {wanted}")).ok();
+    assert!(site.other.is_shown_in(&site.run(&fetch).stdout));
     site.assert_uses_wanted(&format!("backup keys --endpoints {}", site.wanted.second_url));
     site.run(&format!("backup check {wanted}")).ok();
     site.wanted.member.kill();

@@ -100,6 +100,17 @@ pub fn has_only_neighbours(catalogue: &Catalogue, cluster: &str) -> bool {
     own.first().is_some_and(|own| !others.iter().any(|other| share_an_address(own, other)))
 }
 
+/// Whether `cluster` may be another live one that came back without its data, at any address: it was not restored or
+/// copied, and the other has shown no sign of life since it began.
+pub fn may_have_come_back_empty(catalogue: &Catalogue, cluster: &str) -> bool {
+    let Some(origin) = catalogue.cluster_origin(cluster) else { return false };
+    let ended_before =
+        |old: &str| cluster_of(old) != cluster && last_seen(catalogue, old) < Some(origin.began_at);
+    origin.source.is_none()
+        && !catalogue.copies.contains(cluster)
+        && live_clusters(catalogue).into_iter().any(ended_before)
+}
+
 /// Every known descent, as the IDs of the source cluster and the new one. A copy does not continue its source.
 pub(super) fn links(catalogue: &Catalogue) -> BTreeSet<(String, String)> {
     let (mut links, timelines) = (catalogue.restores.clone(), catalogue.current_timelines());
