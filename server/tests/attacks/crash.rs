@@ -18,7 +18,7 @@ async fn auth_revision(caller: &Caller) -> (bool, u64) {
 async fn check_permissions(anonymous: &Caller) {
     let refused = anonymous.put("a", "x").await.unwrap_err();
     assert_eq!(refused.message(), "etcdserver: user name is empty");
-    let alice = anonymous.login("alice").await;
+    let alice = anonymous.as_user("alice", "alice").await;
     alice.put("a", "x").await.unwrap();
     let refused = alice.get("secret").await.unwrap_err();
     assert_eq!(refused.message(), "etcdserver: permission denied");
@@ -38,7 +38,7 @@ async fn auth_survives_a_kill_right_after_it_is_enabled() {
         process.start_and_wait(TIMEOUT).unwrap();
         assert_eq!(auth_revision(&fixture.anonymous()).await, before);
         check_permissions(&fixture.anonymous()).await;
-        let root = fixture.anonymous().login("root").await;
+        let root = fixture.anonymous().as_user("root", "root").await;
         root.auth().auth_disable(root.request(pb::AuthDisableRequest {})).await.unwrap();
         fixture.anonymous().auth().auth_enable(pb::AuthEnableRequest {}).await.unwrap();
     }
@@ -102,7 +102,7 @@ async fn tokens_outlive_their_leader() {
     let (root, alice) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     root.add_user("mallory").await;
     root.grant_role("mallory", "r").await;
-    let mallory = fixture.anonymous().login("mallory").await;
+    let mallory = fixture.anonymous().as_user("mallory", "mallory").await;
     let delete = pb::AuthUserDeleteRequest { name: "mallory".into() };
     root.auth().user_delete(root.request(delete)).await.unwrap();
     let status = root.maintenance().status(root.request(pb::StatusRequest {})).await.unwrap();

@@ -4,7 +4,7 @@
 
 use crate::common::requests::{always, b, delete, put, range, txn, watch_of};
 use crate::common::servers::launch_both;
-use crate::wire::{Call, Wire, mask};
+use crate::wire::{Call, Caller, mask};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -441,7 +441,7 @@ fn clusters() -> Table {
     ]
 }
 
-async fn differences(ours: &Wire, theirs: &Wire, table: Table) -> (usize, Vec<String>) {
+async fn differences(ours: &Caller, theirs: &Caller, table: Table) -> (usize, Vec<String>) {
     let mut found = Vec::new();
     let n = table.len();
     for (name, call) in table {
@@ -461,8 +461,8 @@ async fn differences(ours: &Wire, theirs: &Wire, table: Table) -> (usize, Vec<St
 async fn responses_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let [ours, theirs] = launch_both(dir.path(), 1, &[]);
-    let our_wire = Wire::connect(&ours.client_urls()[0]).await;
-    let their_wire = Wire::connect(&theirs.client_urls()[0]).await;
+    let our_wire = Caller::to(&ours.client_urls()[0]).await;
+    let their_wire = Caller::to(&theirs.client_urls()[0]).await;
     let (mut n, mut found) = (0, Vec::new());
     for table in
         [writes(), write_errors(), ranges(), txns(), leases(), watches(), compactions(), clusters()]

@@ -2,7 +2,7 @@
 
 use crate::common::requests::b;
 use crate::common::servers::{launch_both, ours};
-use crate::wire::{Wire, mask};
+use crate::wire::{Caller, mask};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::v3electionpb as epb;
 use quorate_proto::v3electionpb::election_client::ElectionClient;
@@ -23,14 +23,14 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Clients of the services on one channel.
 #[derive(Clone)]
 struct Client {
-    wire: Wire,
+    wire: Caller,
     channel: Channel,
 }
 
 impl Client {
     async fn open(url: &str) -> Client {
         let channel = Channel::from_shared(url.to_owned()).unwrap().connect().await.unwrap();
-        Client { wire: Wire::connect(url).await, channel }
+        Client { wire: Caller::to(url).await, channel }
     }
 
     fn lock(&self) -> LockClient<Channel> {
@@ -247,7 +247,7 @@ async fn waiters_outlive_the_leader() {
     let mut cluster = ours(dir.path(), 3, &[]);
     let mut leading = None;
     for (n, url) in cluster.client_urls().iter().enumerate() {
-        let wire = Wire::connect(url).await;
+        let wire = Caller::to(url).await;
         let status = wire.maintenance().status(pb::StatusRequest {}).await.unwrap().into_inner();
         if status.leader == status.header.unwrap().member_id {
             leading = Some(n);
@@ -281,7 +281,7 @@ async fn streams_that_require_a_leader_fail_without_one() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = ours(dir.path(), 3, &[]);
     let url = cluster.client_urls()[0].clone();
-    let wire = Wire::connect(&url).await;
+    let wire = Caller::to(&url).await;
     let request = requiring_a_leader(tokio_stream::pending::<pb::LeaseKeepAliveRequest>());
     let mut kept = wire.lease().lease_keep_alive(request).await.unwrap().into_inner();
     let request = requiring_a_leader(tokio_stream::pending::<pb::WatchRequest>());

@@ -2,7 +2,7 @@
 
 use crate::common::requests::{put, range};
 use crate::common::servers::launch_both;
-use crate::wire::{Call, Wire, mask};
+use crate::wire::{Call, Caller, mask};
 use quorate_proto::etcdserverpb as pb;
 
 fn requests() -> Vec<pb::RangeRequest> {
@@ -35,8 +35,8 @@ fn requests() -> Vec<pb::RangeRequest> {
 async fn streams_equal_those_of_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let [ours, theirs] = launch_both(dir.path(), 1, &[]);
-    let our = Wire::connect(&ours.client_urls()[0]).await;
-    let their = Wire::connect(&theirs.client_urls()[0]).await;
+    let our = Caller::to(&ours.client_urls()[0]).await;
+    let their = Caller::to(&theirs.client_urls()[0]).await;
     // The final rewrites make revision order differ from key order.
     for n in (0..25).chain([3, 17, 8]) {
         let put = put(&format!("k{n:02}"), "v");

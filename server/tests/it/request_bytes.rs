@@ -1,7 +1,7 @@
 //! Checks that the WAL stores a request's bytes exactly as the client sent them.
 
 use crate::common::requests::b;
-use crate::wire::Wire;
+use crate::wire::Caller;
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::etcdserverpb as pb;
@@ -62,7 +62,7 @@ async fn a_put_is_logged_as_it_was_sent() {
 
     for url in &urls {
         let all = pb::RangeRequest { key: b("k"), range_end: b("l"), ..Default::default() };
-        let pairs = Wire::connect(url).await.kv().range(all).await.unwrap().into_inner().kvs;
+        let pairs = Caller::to(url).await.kv().range(all).await.unwrap().into_inner().kvs;
         assert_eq!(pairs.iter().filter(|pair| pair.value == value).count(), 5, "{url}");
     }
     cluster.stop().unwrap();

@@ -1,19 +1,13 @@
 //! Sends table-driven gRPC requests to any etcd-compatible server, and renders the responses as comparable text with IDs, terms
 //! and addresses masked.
 
+pub use crate::common::caller::Caller;
 use crate::common::requests;
 use quorate_proto::etcdserverpb as pb;
-use quorate_proto::etcdserverpb::auth_client::AuthClient;
-use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
-use quorate_proto::etcdserverpb::kv_client::KvClient;
-use quorate_proto::etcdserverpb::lease_client::LeaseClient;
-use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use quorate_proto::etcdserverpb::watch_client::WatchClient;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::fmt::Debug;
 use std::time::Duration;
 use tonic::Status;
-use tonic::transport::Channel;
 
 /// One request.
 #[derive(Clone, Debug)]
@@ -84,14 +78,6 @@ pub enum AuthCall {
     Revoke(pb::AuthRoleRevokePermissionRequest),
 }
 
-/// A connection to one server.
-#[derive(Clone)]
-pub struct Wire {
-    channel: Channel,
-    /// Sent with every call, if there is one.
-    token: Option<String>,
-}
-
 /// Timeout for the expected messages of a watch.
 const WATCH_TIME: Duration = Duration::from_secs(5);
 
@@ -114,67 +100,7 @@ fn error_text(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
-impl Wire {
-    pub async fn connect(url: &str) -> Wire {
-        Wire::over(Channel::from_shared(url.to_owned()).unwrap().connect().await.unwrap())
-    }
-
-    /// Uses an existing channel.
-    pub fn over(channel: Channel) -> Wire {
-        Wire { channel, token: None }
-    }
-
-    /// The same connection for a caller with this token.
-    pub fn with_token(&self, token: &str) -> Wire {
-        Wire { channel: self.channel.clone(), token: Some(token.to_owned()) }
-    }
-
-    /// The connection, for clients of other services.
-    pub fn channel(&self) -> Channel {
-        self.channel.clone()
-    }
-
-    /// A request with the token, for RPCs that `Call` does not cover.
-    pub fn request<T>(&self, message: T) -> tonic::Request<T> {
-        let mut request = tonic::Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("token", token.parse().unwrap());
-        }
-        request
-    }
-
-    pub fn auth(&self) -> AuthClient<Channel> {
-        AuthClient::new(self.channel.clone())
-    }
-
-    /// Logs in and returns the token.
-    pub async fn login(&self, name: &str, password: &str) -> Result<String, Status> {
-        let (name, password) = (name.to_owned(), password.to_owned());
-        let answer = self.auth().authenticate(pb::AuthenticateRequest { name, password }).await?;
-        Ok(answer.into_inner().token)
-    }
-
-    /// The same connection, logged in as `name`.
-    pub async fn as_user(&self, name: &str, password: &str) -> Wire {
-        self.with_token(&self.login(name, password).await.unwrap())
-    }
-
-    pub fn kv(&self) -> KvClient<Channel> {
-        KvClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
-    }
-
-    pub fn lease(&self) -> LeaseClient<Channel> {
-        LeaseClient::new(self.channel.clone())
-    }
-
-    pub fn maintenance(&self) -> MaintenanceClient<Channel> {
-        MaintenanceClient::new(self.channel.clone())
-    }
-
-    pub fn cluster(&self) -> ClusterClient<Channel> {
-        ClusterClient::new(self.channel.clone())
-    }
-
+impl Caller {
     pub async fn call(&self, call: Call) -> String {
         let mut lease = self.lease();
         let mut cluster = self.cluster();
@@ -225,7 +151,7 @@ impl Wire {
             }
             Call::Snapshot => self.snapshot().await,
             Call::Auth(call) => self.auth_call(call).await,
-            Call::Watch(requests, n) => self.watch(requests, n).await,
+            Call::Watch(requests, n) => self.watched(requests, n).await,
         }
     }
 
@@ -240,7 +166,7 @@ impl Wire {
         &self,
         requests: impl tokio_stream::Stream<Item = pb::WatchRequest> + Send + 'static,
     ) -> Result<tonic::Streaming<pb::WatchResponse>, Status> {
-        let answer = WatchClient::new(self.channel.clone()).watch(self.request(requests)).await;
+        let answer = self.watch().watch(self.request(requests)).await;
         answer.map(tonic::Response::into_inner)
     }
 
@@ -346,7 +272,7 @@ impl Wire {
     }
 
     /// Collects `n` messages, merging those that a server is free to split.
-    async fn watch(&self, requests: Vec<pb::WatchRequest>, n: usize) -> String {
+    async fn watched(&self, requests: Vec<pb::WatchRequest>, n: usize) -> String {
         // etcd handles progress requests on a separate path, so their responses can overtake others.
         let is_progress = |request: &pb::WatchRequest| {
             matches!(request.request_union, Some(RequestUnion::ProgressRequest(_)))

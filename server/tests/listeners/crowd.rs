@@ -2,10 +2,8 @@
 //! measurements are printed.
 
 use super::fixture::{POLLING, SingleNode};
+use crate::common::caller::Caller;
 use crate::common::requests::{create, watch_of};
-use quorate_proto::etcdserverpb::kv_client::KvClient;
-use quorate_proto::etcdserverpb::lease_client::LeaseClient;
-use quorate_proto::etcdserverpb::watch_client::WatchClient;
 use quorate_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, WatchRequest,
 };
@@ -108,10 +106,9 @@ async fn many_leases() {
     let dir = tempfile::tempdir().unwrap();
     let mut member = member(dir.path());
     let before = resident(&member);
-    let channel = tonic::transport::Endpoint::new(member.url()).unwrap().connect().await.unwrap();
+    let caller = Caller::to(&member.url()).await;
     let workers = (0..LEASE_WORKERS).map(|worker| {
-        let (mut lease, mut kv) =
-            (LeaseClient::new(channel.clone()), KvClient::new(channel.clone()));
+        let (mut lease, mut kv) = (caller.lease(), caller.kv());
         tokio::spawn(async move {
             for id in (worker + 1..=LEASES).step_by(LEASE_WORKERS) {
                 let id = i64::try_from(id).unwrap();
@@ -131,7 +128,7 @@ async fn many_leases() {
     let each = resident(&member).saturating_sub(before) / LEASES as u64;
     println!("{LEASES} leases: {} MiB before, {each} bytes each", before >> 20);
     assert!(each < 4 << 10, "{each} bytes for a lease");
-    let mut client = LeaseClient::new(channel).max_decoding_message_size(usize::MAX);
+    let mut client = caller.lease().max_decoding_message_size(usize::MAX);
     let all = client.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
     assert_eq!(all.leases.len(), LEASES);
     member.process.kill().unwrap();
@@ -151,10 +148,9 @@ type Streams = (
 
 /// Opens a stream and creates all of its watchers.
 async fn watch_many(url: &str) -> Streams {
-    let channel = tonic::transport::Endpoint::new(url.to_owned()).unwrap().connect().await.unwrap();
+    let mut client = Caller::to(url).await.watch();
     let (sender, requests) = tokio::sync::mpsc::channel(64);
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
-    let mut client = WatchClient::new(channel);
     let mut answers = client.watch(requests).await.unwrap().into_inner();
     let feeder = sender.clone();
     let feeding = tokio::spawn(async move {

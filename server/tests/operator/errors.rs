@@ -6,14 +6,11 @@ use crate::common::requests::{always, b, put, range};
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
 use quorate_proto::etcdserverpb as pb;
-use quorate_proto::etcdserverpb::auth_client::AuthClient;
-use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use std::path::{Path, PathBuf};
 use testbed::wait::until;
 use testbed::{Cluster, Version, programs, reference};
 use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 /// Errors of etcd's table that a client cannot trigger reliably.
@@ -81,7 +78,7 @@ async fn keys(on: &Caller) -> Outcomes {
     outcomes.push(outcome(E::RequestTooLarge, kv.put(large).await));
     let leased = pb::PutRequest { lease: 999, ..put("k", "v") };
     outcomes.push(outcome(E::LeaseNotFound, kv.put(leased).await));
-    let mut lease = LeaseClient::new(on.0.clone());
+    let mut lease = on.lease();
     let grant = |id, ttl| pb::LeaseGrantRequest { id, ttl };
     lease.lease_grant(grant(7, 100)).await.unwrap();
     outcomes.push(outcome(E::LeaseExists, lease.lease_grant(grant(7, 100)).await));
@@ -153,7 +150,7 @@ async fn learner(on: &Caller, program: &Path, dir: &Path) -> Outcomes {
     let learner = Caller::to(&second.client_url).await;
     let serializable = pb::RangeRequest { serializable: true, ..range("k", "") };
     let health = tonic_health::pb::HealthCheckRequest::default();
-    let mut doctor = tonic_health::pb::health_client::HealthClient::new(learner.0.clone());
+    let mut doctor = tonic_health::pb::health_client::HealthClient::new(learner.channel.clone());
     let list = pb::MemberListRequest { linearizable: false };
     let error = E::NotSupportedForLearner;
     vec![
@@ -167,28 +164,6 @@ async fn learner(on: &Caller, program: &Path, dir: &Path) -> Outcomes {
         outcome(error, learner.cluster().member_list(list).await),
         outcome(error, doctor.check(health).await),
     ]
-}
-
-struct AuthSession {
-    client: AuthClient<Channel>,
-    token: Option<String>,
-}
-
-impl AuthSession {
-    fn ask<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("token", token.parse().unwrap());
-        }
-        request
-    }
-
-    async fn log_in(&mut self, name: &str, password: &str) -> Result<(), Status> {
-        let (name, password) = (name.to_owned(), password.to_owned());
-        let answer = self.client.authenticate(pb::AuthenticateRequest { name, password }).await?;
-        self.token = Some(answer.into_inner().token);
-        Ok(())
-    }
 }
 
 fn user(name: &str) -> pb::AuthUserAddRequest {
@@ -211,47 +186,44 @@ fn grant(user: &str, role: &str) -> pb::AuthUserGrantRoleRequest {
 
 async fn permission_errors(on: &Caller) -> Outcomes {
     let mut outcomes = Vec::new();
-    let mut session = AuthSession { client: AuthClient::new(on.0.clone()), token: None };
+    let mut auth = on.auth();
     let enable = pb::AuthEnableRequest {};
-    outcomes.push(outcome(E::AuthenticationIsNotEnabled, session.log_in("root", "p").await));
-    outcomes.push(outcome(E::RootUserDoesNotExist, session.client.auth_enable(enable).await));
-    session.client.user_add(user("root")).await.unwrap();
-    outcomes
-        .push(outcome(E::RootUserDoesNotHaveRootRole, session.client.auth_enable(enable).await));
-    outcomes.push(outcome(E::UserNameAlreadyExists, session.client.user_add(user("root")).await));
-    outcomes.push(outcome(E::UserNameIsEmpty, session.client.user_add(user("")).await));
+    outcomes.push(outcome(E::AuthenticationIsNotEnabled, on.login("root", "p").await));
+    outcomes.push(outcome(E::RootUserDoesNotExist, auth.auth_enable(enable).await));
+    auth.user_add(user("root")).await.unwrap();
+    outcomes.push(outcome(E::RootUserDoesNotHaveRootRole, auth.auth_enable(enable).await));
+    outcomes.push(outcome(E::UserNameAlreadyExists, auth.user_add(user("root")).await));
+    outcomes.push(outcome(E::UserNameIsEmpty, auth.user_add(user("")).await));
     let unknown = pb::AuthUserGetRequest { name: "nobody".to_owned() };
-    outcomes.push(outcome(E::UserNameNotFound, session.client.user_get(unknown).await));
-    session.client.role_add(role("r")).await.unwrap();
-    outcomes.push(outcome(E::RoleNameAlreadyExists, session.client.role_add(role("r")).await));
-    outcomes.push(outcome(E::RoleNameIsEmpty, session.client.role_add(role("")).await));
+    outcomes.push(outcome(E::UserNameNotFound, auth.user_get(unknown).await));
+    auth.role_add(role("r")).await.unwrap();
+    outcomes.push(outcome(E::RoleNameAlreadyExists, auth.role_add(role("r")).await));
+    outcomes.push(outcome(E::RoleNameIsEmpty, auth.role_add(role("")).await));
     let unknown = pb::AuthRoleGetRequest { role: "none".to_owned() };
-    outcomes.push(outcome(E::RoleNameNotFound, session.client.role_get(unknown).await));
+    outcomes.push(outcome(E::RoleNameNotFound, auth.role_get(unknown).await));
     let bare = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm: None };
-    outcomes.push(outcome(E::PermissionNotGiven, session.client.role_grant_permission(bare).await));
+    outcomes.push(outcome(E::PermissionNotGiven, auth.role_grant_permission(bare).await));
     let revoke = pb::AuthUserRevokeRoleRequest { name: "root".to_owned(), role: "r".to_owned() };
-    outcomes
-        .push(outcome(E::RoleIsNotGrantedToTheUser, session.client.user_revoke_role(revoke).await));
+    outcomes.push(outcome(E::RoleIsNotGrantedToTheUser, auth.user_revoke_role(revoke).await));
     let revoke =
         pb::AuthRoleRevokePermissionRequest { role: "r".to_owned(), key: b("k"), range_end: b("") };
-    let revoked = session.client.role_revoke_permission(revoke).await;
+    let revoked = auth.role_revoke_permission(revoke).await;
     outcomes.push(outcome(E::PermissionIsNotGrantedToTheRole, revoked));
-    session.client.role_add(role("root")).await.unwrap();
-    session.client.user_grant_role(grant("root", "root")).await.unwrap();
-    session.client.user_add(user("u")).await.unwrap();
-    session.client.user_grant_role(grant("u", "r")).await.unwrap();
+    auth.role_add(role("root")).await.unwrap();
+    auth.user_grant_role(grant("root", "root")).await.unwrap();
+    auth.user_add(user("u")).await.unwrap();
+    auth.user_grant_role(grant("u", "r")).await.unwrap();
     let perm = Some(Permission { perm_type: 0, key: b("k"), range_end: b("") });
     let read = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm };
-    session.client.role_grant_permission(read).await.unwrap();
-    session.client.auth_enable(enable).await.unwrap();
-    outcomes.push(outcome(E::AuthFailed, session.log_in("u", "wrong").await));
-    session.log_in("u", "p").await.unwrap();
-    outcomes.push(outcome(E::PermissionDenied, on.kv().put(session.ask(put("k", "v"))).await));
-    session.token = Some("nonsense.1".to_owned());
-    outcomes.push(outcome(E::InvalidAuthToken, on.kv().put(session.ask(put("k", "v"))).await));
-    session.log_in("root", "p").await.unwrap();
-    let delete = session.ask(pb::AuthUserDeleteRequest { name: "root".to_owned() });
-    outcomes.push(outcome(E::InvalidAuthManagement, session.client.user_delete(delete).await));
+    auth.role_grant_permission(read).await.unwrap();
+    auth.auth_enable(enable).await.unwrap();
+    outcomes.push(outcome(E::AuthFailed, on.login("u", "wrong").await));
+    let reader = on.as_user("u", "p").await;
+    outcomes.push(outcome(E::PermissionDenied, reader.put("k", "v").await));
+    outcomes.push(outcome(E::InvalidAuthToken, on.with_token("nonsense.1").put("k", "v").await));
+    let root = on.as_user("root", "p").await;
+    let delete = root.request(pb::AuthUserDeleteRequest { name: "root".to_owned() });
+    outcomes.push(outcome(E::InvalidAuthManagement, auth.user_delete(delete).await));
     outcomes
 }
 

@@ -1,18 +1,14 @@
 //! The fixture for operator tests: Quorate or etcd members with custom flags, and a client.
 
+pub use crate::common::caller::Caller;
 use crate::common::requests::download;
 use crate::common::servers::ours;
-use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
-use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
-use quorate_proto::etcdserverpb::kv_client::KvClient;
-use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_storage::{Backend, BackendOptions, ValueLayout};
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, until};
 use testbed::{Cluster, Member, Process, free_ports};
-use tonic::transport::Channel;
 
 /// Timeout for any single step on a loaded host.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
@@ -51,38 +47,11 @@ pub fn configure_member_on(
     Member::at(program, dir, name, &client, &peer).with_arguments(extra)
 }
 
-#[derive(Clone)]
-pub struct Caller(pub Channel);
-
 impl Caller {
-    pub async fn to(url: &str) -> Caller {
-        Caller(Channel::from_shared(url.to_owned()).unwrap().connect().await.unwrap())
-    }
-
-    pub fn kv(&self) -> KvClient<Channel> {
-        let client = KvClient::new(self.0.clone());
-        client.max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX)
-    }
-
-    pub fn maintenance(&self) -> MaintenanceClient<Channel> {
-        MaintenanceClient::new(self.0.clone())
-    }
-
-    pub fn cluster(&self) -> ClusterClient<Channel> {
-        ClusterClient::new(self.0.clone())
-    }
-
-    pub async fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<(), tonic::Status> {
-        let key = Bytes::copy_from_slice(key.as_bytes());
-        let request = pb::PutRequest { key, value: value.into(), ..Default::default() };
-        self.kv().put(request).await.map(drop)
-    }
-
     /// Writes the keys `{prefix}0`, `{prefix}1` and so on.
-    pub async fn put_keys(&self, prefix: &str, count: usize, value: impl Into<Bytes>) {
-        let value: Bytes = value.into();
+    pub async fn put_keys(&self, prefix: &str, count: usize, value: impl AsRef<[u8]>) {
         for n in 0..count {
-            self.put(&format!("{prefix}{n}"), value.clone()).await.unwrap();
+            self.put(&format!("{prefix}{n}"), value.as_ref()).await.unwrap();
         }
     }
 

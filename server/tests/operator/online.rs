@@ -114,7 +114,7 @@ async fn floods_of_large_responses_are_bounded() {
     for _ in 0..CLIENTS {
         let (url, all) = (url.clone(), all.clone());
         flood.spawn(async move {
-            let mut grpc = Grpc::new(Caller::to(&url).await.0);
+            let mut grpc = Grpc::new(Caller::to(&url).await.channel);
             grpc.ready().await.unwrap();
             let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
             let codec = tonic_prost::ProstCodec::<pb::RangeRequest, pb::RangeResponse>::default();

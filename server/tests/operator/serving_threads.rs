@@ -5,10 +5,8 @@ use crate::common::requests::{always, create};
 use crate::common::servers::ours;
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
-use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use quorate_proto::etcdserverpb::watch_client::WatchClient;
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -120,7 +118,7 @@ impl Drop for HungReads {
 async fn watch(caller: &Caller, key: Bytes) -> tonic::Streaming<pb::WatchResponse> {
     let request = create(pb::WatchCreateRequest { key, prev_kv: true, ..Default::default() });
     let requests = tokio_stream::once(request).chain(tokio_stream::pending());
-    let mut stream = WatchClient::new(caller.0.clone()).watch(requests).await.unwrap().into_inner();
+    let mut stream = caller.watch().watch(requests).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().unwrap().created);
     stream
 }
@@ -145,7 +143,7 @@ async fn a_hung_disk_read_does_not_stall_connections() {
 
     // One connection, so that all of this shares a serving thread.
     let caller = Caller::to(&url).await;
-    let mut leases = LeaseClient::new(caller.0.clone());
+    let mut leases = caller.lease();
     let grant = pb::LeaseGrantRequest { ttl: 600, id: 7 };
     leases.lease_grant(grant).await.unwrap();
     let mut events = watch(&caller, key(1000)).await;
@@ -209,7 +207,7 @@ async fn long_lease_lists_and_large_responses_are_complete() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = ours(directory.path(), 1, &["--unsafe-no-fsync"]);
     let caller = Caller::to(&cluster.members[0].client_url).await;
-    let mut leases = LeaseClient::new(caller.0.clone());
+    let mut leases = caller.lease();
     for n in 1..=1100 {
         leases.lease_grant(pb::LeaseGrantRequest { ttl: 600, id: n as i64 }).await.unwrap();
         let value = vec![b'v'; 2000].into();

@@ -3,7 +3,6 @@
 use super::fixture::{Caller, POLLING};
 use crate::common::requests::{always, delete, put, range, txn};
 use quorate_proto::etcdserverpb as pb;
-use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use serde_json::Value;
@@ -46,7 +45,7 @@ async fn log_of(program: &Path) -> String {
         password: "secret".into(),
         ..Default::default()
     };
-    AuthClient::new(caller.0.clone()).user_add(user).await.unwrap();
+    caller.auth().user_add(user).await.unwrap();
     let mut curl = tokio::process::Command::new("curl");
     curl.args(["-sf", &format!("{url}/v3/kv/put"), "-d", r#"{"key":"Z3c=","value":"c2VjcmV0"}"#]);
     assert!(curl.output().await.unwrap().status.success());

@@ -5,7 +5,6 @@ use crate::common::requests::{create, range, watch_of};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::etcdserverpb as pb;
-use quorate_proto::etcdserverpb::watch_client::WatchClient;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
@@ -27,7 +26,7 @@ type Writes = Arc<Mutex<BTreeMap<i64, Bytes>>>;
 /// Connects on first use, and reconnects after a restart.
 fn lazy(url: &str) -> Caller {
     let endpoint = Channel::from_shared(url.to_owned()).unwrap();
-    Caller(endpoint.timeout(Duration::from_secs(10)).connect_lazy())
+    Caller::over(endpoint.timeout(Duration::from_secs(10)).connect_lazy())
 }
 
 /// Writes new keys through one member, and records those that are acknowledged.
@@ -52,7 +51,7 @@ async fn watch(callers: Vec<Caller>, seen: Writes) {
             create(pb::WatchCreateRequest { start_revision: next, ..watch_of("k/", "k0") });
         let requests =
             futures::StreamExt::chain(futures::stream::iter([request]), futures::stream::pending());
-        let Ok(stream) = WatchClient::new(caller.0.clone()).watch(requests).await else { continue };
+        let Ok(stream) = caller.watch().watch(requests).await else { continue };
         let mut stream = stream.into_inner();
         while let Ok(Some(response)) = stream.message().await {
             for kv in response.events.into_iter().filter_map(|event| event.kv) {

@@ -6,9 +6,6 @@ use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_proto::authpb::{Permission, permission};
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
-use quorate_proto::etcdserverpb::auth_client::AuthClient;
-use quorate_proto::etcdserverpb::lease_client::LeaseClient;
-use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
     AuthUserAddRequest, AuthUserGrantRoleRequest, CompactionRequest, LeaseGrantRequest,
@@ -17,10 +14,15 @@ use quorate_proto::etcdserverpb::{
 
 use super::fixture::READY_MAX;
 use super::query;
+use crate::common::caller::Caller;
 use crate::common::requests;
 
 /// A lease with one attached key.
 pub const LEASE: i64 = 0x1234_5678;
+
+fn connect(url: &str) -> Caller {
+    Caller::over(query::channel(url, READY_MAX))
+}
 
 /// Writes keys with varied histories, a compaction, a lease with a key, and users and roles.
 pub async fn fill(url: &str) {
@@ -35,11 +37,10 @@ pub async fn fill(url: &str) {
         kv.delete_range(requests::delete("k3", "k5")).await.unwrap();
     }
     kv.compact(CompactionRequest { revision: revision - 10, physical: true }).await.unwrap();
-    let channel = query::channel(url, READY_MAX);
-    let mut leases = LeaseClient::new(channel.clone());
-    leases.lease_grant(LeaseGrantRequest { id: LEASE, ttl: 7200 }).await.unwrap();
+    let caller = connect(url);
+    caller.lease().lease_grant(LeaseGrantRequest { id: LEASE, ttl: 7200 }).await.unwrap();
     kv.put(PutRequest { lease: LEASE, ..requests::put("leased", "x") }).await.unwrap();
-    let mut auth = AuthClient::new(channel);
+    let mut auth = caller.auth();
     for name in ["root", "part"] {
         let add = AuthRoleAddRequest { name: name.to_owned() };
         auth.role_add(add).await.unwrap();
@@ -73,29 +74,27 @@ pub async fn write_more(url: &str, n: usize) {
 pub async fn alarm(url: &str, action: AlarmAction, member_id: u64) {
     let request =
         AlarmRequest { action: action as i32, member_id, alarm: AlarmType::Nospace as i32 };
-    MaintenanceClient::new(query::channel(url, READY_MAX)).alarm(request).await.unwrap();
+    connect(url).maintenance().alarm(request).await.unwrap();
 }
 
 /// Members that have raised an alarm.
 pub async fn alarms(url: &str) -> Vec<u64> {
     let get = AlarmRequest { action: AlarmAction::Get as i32, ..AlarmRequest::default() };
-    let mut maintenance = MaintenanceClient::new(query::channel(url, READY_MAX));
-    let answer = maintenance.alarm(get).await.unwrap().into_inner();
+    let answer = connect(url).maintenance().alarm(get).await.unwrap().into_inner();
     answer.alarms.iter().map(|alarm| alarm.member_id).collect()
 }
 
 /// The keys attached to the lease, which must exist.
 pub async fn leased_keys(url: &str) -> Vec<String> {
     let ask_for = LeaseTimeToLiveRequest { id: LEASE, keys: true };
-    let mut leases = LeaseClient::new(query::channel(url, READY_MAX));
-    let answer = leases.lease_time_to_live(ask_for).await.unwrap().into_inner();
+    let answer = connect(url).lease().lease_time_to_live(ask_for).await.unwrap().into_inner();
     assert!(answer.ttl > 0 && answer.granted_ttl == 7200, "{answer:?}");
     answer.keys.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect()
 }
 
 /// Saves a snapshot from the server.
 pub async fn save(url: &str, path: &Path) -> SnapshotFile {
-    let mut maintenance = MaintenanceClient::new(query::channel(url, READY_MAX));
+    let mut maintenance = connect(url).maintenance();
     let response = maintenance.snapshot(SnapshotRequest::default()).await.unwrap();
     std::fs::write(path, requests::download(response).await).unwrap();
     let file = SnapshotFile::open(path).unwrap();

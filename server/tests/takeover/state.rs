@@ -4,9 +4,8 @@
 use std::fs;
 
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
-use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
-use quorate_proto::etcdserverpb::{AuthEnableRequest, AuthenticateRequest, MemberListRequest};
+use quorate_proto::etcdserverpb::{AuthDisableRequest, AuthEnableRequest, MemberListRequest};
 use testbed::wait::until;
 use testbed::{Version, programs, reference};
 
@@ -15,6 +14,7 @@ use super::fixture::{Fixture, READY_MAX};
 use super::load::Load;
 use super::query;
 use super::single_node::SingleNode;
+use crate::common::caller::Caller;
 use crate::common::requests;
 
 /// Migrates a single member that has every kind of data and a separate WAL directory.
@@ -29,8 +29,8 @@ async fn migrate_full_state(version: Version) {
     let state = node.state().await;
     let etcd_status = query::status(&node.url).await.unwrap();
     let before = save(&node.url, &node.dir.path().join("before")).await;
-    let auth = AuthClient::new(query::channel(&node.url, READY_MAX));
-    auth.clone().auth_enable(AuthEnableRequest {}).await.unwrap();
+    let anonymous = Caller::over(query::channel(&node.url, READY_MAX));
+    anonymous.auth().auth_enable(AuthEnableRequest {}).await.unwrap();
     // etcd 3.5.1 can acknowledge a write before it logs it. A linearizable read waits for that before it checks the login.
     query::get(&node.url, "k1", false, READY_MAX).await.unwrap_err();
     etcd.kill().unwrap();
@@ -39,16 +39,9 @@ async fn migrate_full_state(version: Version) {
     // Requests still need a login, with the password that etcd hashed.
     let mut kv = query::kv(&node.url, READY_MAX);
     kv.put(requests::put("k1", "nobody's")).await.unwrap_err();
-    let login = |name: &str, password: &str| AuthenticateRequest {
-        name: name.to_owned(),
-        password: password.to_owned(),
-    };
-    auth.clone().authenticate(login("root", "wrong")).await.unwrap_err();
-    let token =
-        auth.clone().authenticate(login("root", "secret")).await.unwrap().into_inner().token;
-    let mut disable = tonic::Request::new(quorate_proto::etcdserverpb::AuthDisableRequest {});
-    disable.metadata_mut().insert("token", token.parse().unwrap());
-    auth.clone().auth_disable(disable).await.unwrap();
+    anonymous.login("root", "wrong").await.unwrap_err();
+    let root = anonymous.as_user("root", "secret").await;
+    root.auth().auth_disable(root.request(AuthDisableRequest {})).await.unwrap();
 
     assert_eq!(node.state().await, state, "{}", version.name());
     assert_eq!(alarms(&node.url).await, [0x77]);

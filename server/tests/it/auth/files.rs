@@ -3,7 +3,7 @@
 use super::pair::{ANONYMOUS, Pair, add_user, add_user_without_password, auth, grant};
 use crate::common::requests::download;
 use crate::common::servers::restore;
-use crate::wire::{AuthCall, Call, Wire};
+use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Enable, GrantRole, RoleAdd, Status};
 use prost::Message;
 use quorate_etcd_files::bbolt::Database;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use testbed::{Member, Version, programs, reference};
 
-async fn save(wire: &Wire, file: &Path) {
+async fn save(wire: &Caller, file: &Path) {
     let request = wire.request(pb::SnapshotRequest {});
     let response = wire.maintenance().snapshot(request).await.unwrap();
     std::fs::write(file, download(response).await).unwrap();
@@ -29,7 +29,7 @@ fn restored(mut tool: Command, server: &Path, dir: &Path, file: &Path) -> Member
 
 /// Checks that logins and permissions are as they were saved.
 async fn check(restored: &Member) {
-    let wire = Wire::connect(&restored.client_url).await;
+    let wire = Caller::to(&restored.client_url).await;
     let status = wire.call(Call::Auth(Status)).await;
     assert!(status.contains("enabled: true, auth_revision: 13"), "{status}");
     assert!(wire.login("u", "wrong").await.is_err());

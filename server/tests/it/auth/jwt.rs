@@ -3,7 +3,7 @@
 use super::pair::{ANONYMOUS, Pair, accounts, add_user, auth, grant};
 use crate::common::requests::{create, watch_of};
 use crate::common::servers::ours;
-use crate::wire::{AuthCall, Call, Wire};
+use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Enable, GrantRole, Login, RoleAdd, UserGet};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::KeySize;
@@ -146,7 +146,7 @@ async fn a_public_key_only_verifies() {
 }
 
 /// Sends renewals on one stream. Returns the leases of the responses, and the error that ended the stream.
-async fn renew(wire: &Wire, ids: Vec<i64>) -> (Vec<i64>, Option<String>) {
+async fn renew(wire: &Caller, ids: Vec<i64>) -> (Vec<i64>, Option<String>) {
     let requests = tokio_stream::iter(ids.into_iter().map(|id| pb::LeaseKeepAliveRequest { id }));
     let responses = wire.lease().lease_keep_alive(wire.request(requests)).await;
     let (mut responses, mut renewed) = (responses.unwrap().into_inner(), Vec::new());
@@ -163,7 +163,7 @@ async fn renew(wire: &Wire, ids: Vec<i64>) -> (Vec<i64>, Option<String>) {
 async fn renewals_share_the_verification_of_their_token() {
     let (keys, dir) = (Keys::new("ES512"), tempfile::tempdir().unwrap());
     let cluster = ours(dir.path(), 1, &[&keys.flag(true), "--bcrypt-cost=4"]);
-    let wire = Wire::connect(&cluster.client_urls()[0]).await;
+    let wire = Caller::to(&cluster.client_urls()[0]).await;
     let mut calls = accounts("rootpw", "pw", vec![grant("r", Readwrite, "k", "")]);
     for (id, key) in [(1, "k"), (2, "z")] {
         calls.push(Call::Grant(pb::LeaseGrantRequest { id, ttl: 600 }));
@@ -172,7 +172,7 @@ async fn renewals_share_the_verification_of_their_token() {
     for call in calls {
         assert!(wire.call(call).await.contains("header"));
     }
-    let cpu_time = async |wire: &Wire| {
+    let cpu_time = async |wire: &Caller| {
         let before = cluster.usage().unwrap();
         assert_eq!(renew(wire, vec![1; 5000]).await, (vec![1; 5000], None));
         cluster.usage().unwrap() - before

@@ -2,7 +2,7 @@
 
 use super::pair::{accounts, grant, revoke};
 use crate::common::servers::launch_tls;
-use crate::wire::{AuthCall, Call, Wire};
+use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Disable, Enable};
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 type Responses = BTreeMap<String, usize>;
 
 /// Retries a change until it succeeds, because an election may be in progress.
-async fn retry_until_ok(wire: &Wire, call: Call) {
+async fn retry_until_ok(wire: &Caller, call: Call) {
     until("the change", Polling::new(TIMEOUT).every_ms(50), async || {
         let output = wire.call(call.clone()).await;
         let is_transient = output.contains("Unavailable") || output.contains("old");
@@ -31,7 +31,7 @@ async fn retry_until_ok(wire: &Wire, call: Call) {
     .await;
 }
 
-async fn follower(wires: &[Wire]) -> usize {
+async fn follower(wires: &[Caller]) -> usize {
     let status = wires[0].maintenance().status(pb::StatusRequest {}).await.unwrap().into_inner();
     if status.leader == status.header.unwrap().member_id { 1 } else { 0 }
 }
@@ -41,7 +41,7 @@ async fn at_a_lagging_member(
     cluster: &Cluster,
     at: usize,
     change: impl Future<Output = ()>,
-    caller: &Wire,
+    caller: &Caller,
     responses: &mut Responses,
 ) {
     let process = &cluster.members[at].process;
@@ -81,7 +81,7 @@ async fn a_token_at_a_member_that_is_behind() {
         let cluster = Cluster::launch(&program, dir.path(), 3, &["--bcrypt-cost=4"]);
         let mut wires = Vec::new();
         for url in cluster.client_urls() {
-            wires.push(Wire::connect(&url).await);
+            wires.push(Caller::to(&url).await);
         }
         let at = follower(&wires).await;
         let other = &wires[(at + 1) % 3];
@@ -104,19 +104,19 @@ async fn a_token_at_a_member_that_is_behind() {
 }
 
 /// Creates `root`, and `u`, who has access to key `k` through role `r`.
-async fn make_accounts(wire: &Wire) {
+async fn make_accounts(wire: &Caller) {
     for call in accounts("root", "u", vec![grant("r", Readwrite, "k", "")]) {
         retry_until_ok(wire, call).await;
     }
 }
 
-async fn secure(url: &str, pki: &Pki, pair: &Pair) -> Wire {
+async fn secure(url: &str, pki: &Pki, pair: &Pair) -> Caller {
     let read = |path: &Path| std::fs::read(path).unwrap();
     let tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(read(&pki.ca())))
         .identity(Identity::from_pem(read(&pair.cert), read(&pair.key)));
     let endpoint = Endpoint::from_shared(url.to_owned()).unwrap().tls_config(tls).unwrap();
-    Wire::over(endpoint.connect().await.unwrap())
+    Caller::over(endpoint.connect().await.unwrap())
 }
 
 /// Authentication is enabled while a client with a certificate writes. A member that has not applied the change yet still

@@ -2,7 +2,7 @@
 
 use super::pair::{accounts, grant, revoke};
 use crate::common::servers::ours;
-use crate::wire::{AuthCall, Call, Wire};
+use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
@@ -21,8 +21,8 @@ impl Members {
         Members { cluster: ours(dir.path(), 3, &extra), _dir: dir }
     }
 
-    async fn wire(&self, n: usize) -> Wire {
-        Wire::connect(&self.cluster.client_urls()[n]).await
+    async fn wire(&self, n: usize) -> Caller {
+        Caller::to(&self.cluster.client_urls()[n]).await
     }
 
     /// Kills all members at once and restarts them.
@@ -33,7 +33,7 @@ impl Members {
     }
 }
 
-async fn set_up(wire: &Wire) {
+async fn set_up(wire: &Caller) {
     let mut calls = accounts("rootpw", "pw", vec![grant("r", Readwrite, "k", "")]);
     calls.push(Call::Auth(Enable));
     for call in calls {
@@ -41,7 +41,7 @@ async fn set_up(wire: &Wire) {
     }
 }
 
-async fn auth_revision(wire: &Wire) -> u64 {
+async fn auth_revision(wire: &Caller) -> u64 {
     let status = wire.auth().auth_status(pb::AuthStatusRequest {}).await.unwrap().into_inner();
     assert!(status.enabled);
     status.auth_revision

@@ -2,7 +2,7 @@
 
 use super::pair::{accounts, grant, revoke};
 use crate::common::requests::b;
-use crate::wire::{AuthCall, Call, Wire};
+use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Read;
 use quorate_proto::v3electionpb::LeaderRequest;
@@ -20,7 +20,7 @@ fn proclaimed(value: &str) -> Call {
 /// Returns what an observer receives: the leader, and then whatever follows a proclamation made after the revocation.
 async fn responses(program: &Path, dir: &Path) -> (String, Option<String>) {
     let cluster = Cluster::launch(program, dir, 1, &["--bcrypt-cost=4"]);
-    let open = Wire::connect(&cluster.client_urls()[0]).await;
+    let open = Caller::to(&cluster.client_urls()[0]).await;
     let mut calls = accounts("root", "u", vec![grant("r", Read, "e/", "e0")]);
     calls.push(Call::Auth(Enable));
     for call in calls {
@@ -29,7 +29,7 @@ async fn responses(program: &Path, dir: &Path) -> (String, Option<String>) {
     let root = open.as_user("root", "root").await;
     let user = open.as_user("u", "u").await;
     root.call(proclaimed("first")).await;
-    let mut election = ElectionClient::new(user.channel());
+    let mut election = ElectionClient::new(user.channel.clone());
     let request = user.request(LeaderRequest { name: b("e") });
     let mut observer = election.observe(request).await.unwrap().into_inner();
     let first = tokio::time::timeout(TIMEOUT, observer.message()).await.unwrap();

@@ -2,7 +2,7 @@
 
 use crate::common::requests::b;
 use crate::common::servers::launch_both;
-use crate::wire::{AuthCall, Call, Wire, mask};
+use crate::wire::{AuthCall, Call, Caller, mask};
 use quorate_proto::authpb::{Permission, UserAddOptions, permission::Type};
 use quorate_proto::etcdserverpb as pb;
 use std::collections::HashMap;
@@ -20,8 +20,8 @@ pub type Step = (&'static str, Call);
 
 /// The two servers.
 pub struct Pair {
-    pub ours: Wire,
-    pub theirs: Wire,
+    pub ours: Caller,
+    pub theirs: Caller,
     _clusters: [Cluster; 2],
     _dir: tempfile::TempDir,
     tokens: HashMap<&'static str, (String, String)>,
@@ -36,8 +36,8 @@ impl Pair {
         let extra = [&["--bcrypt-cost=4"], extra].concat();
         let clusters = launch_both(dir.path(), 1, &extra);
         Pair {
-            ours: Wire::connect(&clusters[0].client_urls()[0]).await,
-            theirs: Wire::connect(&clusters[1].client_urls()[0]).await,
+            ours: Caller::to(&clusters[0].client_urls()[0]).await,
+            theirs: Caller::to(&clusters[1].client_urls()[0]).await,
             _clusters: clusters,
             _dir: dir,
             tokens: HashMap::new(),
@@ -59,7 +59,7 @@ impl Pair {
     }
 
     /// Both connections, logged in as `who`.
-    pub fn caller(&self, who: &str) -> (Wire, Wire) {
+    pub fn caller(&self, who: &str) -> (Caller, Caller) {
         let both = |token: &str| (self.ours.with_token(token), self.theirs.with_token(token));
         match who {
             ANONYMOUS => (self.ours.clone(), self.theirs.clone()),

@@ -3,12 +3,12 @@
 use super::pair::{add_user, change_password};
 use crate::common::files::tree;
 use crate::common::servers::ours;
-use crate::wire::{AuthCall, Call, Wire};
+use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Enable, GrantRole};
 use quorate_proto::etcdserverpb as pb;
 
 /// Runs a scenario with correct and wrong passwords. Returns all passwords and tokens that were used.
-async fn run_scenario(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
+async fn run_scenario(wire: &Caller) -> (Vec<&'static str>, Vec<String>) {
     let passwords =
         ["Secret-root-1", "Secret-user-2", "Secret-wrong-3", "Secret-new-4", "Secret-none-5"];
     let [root, user, wrong, new, none] = passwords;
@@ -47,7 +47,7 @@ async fn check(extra: &[&str]) {
     let verbose_flags =
         ["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"];
     let mut cluster = ours(dir.path(), 1, &[&verbose_flags, extra].concat());
-    let wire = Wire::connect(&cluster.client_urls()[0]).await;
+    let wire = Caller::to(&cluster.client_urls()[0]).await;
     let (passwords, tokens) = run_scenario(&wire).await;
     cluster.stop().unwrap();
     let log = cluster.members[0].process.log.clone();

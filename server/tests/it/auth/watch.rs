@@ -3,7 +3,7 @@
 use super::pair::{accounts, add_user, change_password, grant, revoke};
 use crate::common::requests::{create, watch_of};
 use crate::common::servers::ours;
-use crate::wire::{AuthCall, Call, Wire};
+use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Disable, Enable, GrantRole, RevokeRole, RoleAdd, UserDelete};
 use quorate_proto::authpb::permission::Type::{Read, Write};
 use quorate_proto::etcdserverpb as pb;
@@ -22,8 +22,8 @@ const NO_USER: &str = "rpc error: code = InvalidArgument desc = etcdserver: user
 struct Fixture {
     _cluster: Cluster,
     _dir: tempfile::TempDir,
-    open: Wire,
-    root: Wire,
+    open: Caller,
+    root: Caller,
 }
 
 /// One stream of watches.
@@ -33,7 +33,7 @@ struct WatchStream {
 }
 
 impl WatchStream {
-    async fn open(wire: &Wire) -> WatchStream {
+    async fn open(wire: &Caller) -> WatchStream {
         let (requests, queue) = mpsc::channel(16);
         let queue = tokio_stream::wrappers::ReceiverStream::new(queue);
         // The response headers arrive with the first message, so create a watch first.
@@ -63,7 +63,7 @@ impl WatchStream {
     }
 }
 
-async fn put(wire: &Wire, key: &str) {
+async fn put(wire: &Caller, key: &str) {
     wire.ok(Call::put(key, "v")).await;
 }
 
@@ -71,7 +71,7 @@ async fn put(wire: &Wire, key: &str) {
 async fn fixture() -> Fixture {
     let dir = tempfile::tempdir().unwrap();
     let cluster = ours(dir.path(), 1, &["--bcrypt-cost=4"]);
-    let open = Wire::connect(&cluster.client_urls()[0]).await;
+    let open = Caller::to(&cluster.client_urls()[0]).await;
     let mut calls =
         accounts("rootpw", "pw", vec![grant("r", Read, "k", "m"), grant("r", Read, "mark", "")]);
     calls.push(Call::Auth(Enable));
@@ -83,7 +83,7 @@ async fn fixture() -> Fixture {
 }
 
 impl Fixture {
-    async fn user(&self) -> Wire {
+    async fn user(&self) -> Caller {
         self.open.as_user("u", "pw").await
     }
 }
