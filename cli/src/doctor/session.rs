@@ -36,6 +36,12 @@ impl Session {
     pub async fn open(context: &Context) -> Result<Result<Self>> {
         let mut connection = context.connection.clone();
         if connection.flags().lacks_password() {
+            // Before the prompt, because its failure is only an inner error.
+            if let Err(error @ ConnectionError::TwoClusters { .. }) =
+                connection.choose(Intent::Watch).await
+            {
+                return Err(unusable(error));
+            }
             match quorate_ctl::ask_password(&context.ui, "Password: ") {
                 Ok(password) => connection = connection.with_password(password),
                 Err(failure) => return Ok(Err(Error::new(UNKNOWN, failure.text))),

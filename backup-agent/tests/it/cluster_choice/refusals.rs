@@ -22,6 +22,8 @@ fn variables_must_agree() {
     for backups in [BackupVariable, ConfigFile] {
         let site = Site::new(&[(backups, Wanted), (EtcdctlVariable, Other)]).with_own_store();
         assert_all_refuse(&site, TWO_CLUSTERS);
+        let doctor = site.run("doctor --user=root");
+        assert_eq!((doctor.code, &*doctor.stdout), (3, ""), "a prompt or a verdict");
         site.assert_uses_wanted(&format!("backup keys --live --endpoints {}", site.wanted.url()));
     }
 }
