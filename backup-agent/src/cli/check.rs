@@ -126,7 +126,7 @@ impl HealthFlags {
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let local = || local_agents_cluster().filter(|id| has_only_neighbours(&catalogue, id));
         let given = self.cluster_id.as_deref();
-        let named = NamedCluster::Required.scope(given, None, &catalogue, connection).await;
+        let named = NamedCluster::Judged.scope(given, None, &catalogue, connection).await;
         let scope = named.or_else(local);
         let scope = scope.as_deref();
         let agent = match select_timeline(&catalogue, scope) {

@@ -15,6 +15,8 @@ pub enum NamedCluster {
     /// The result would be taken for that cluster's, so another's backups are never read.
     #[default]
     Required,
+    /// Like `Required`, for a verdict. The backups of an earlier cluster at the same address do not protect this one.
+    Judged,
     /// The command may take data to another cluster, or compares the two itself. It only warns of another's backups.
     Preferred,
     Ignored,
@@ -50,7 +52,8 @@ impl NamedCluster {
             named.is_at(&urls)
         };
         if let [only] = live[..]
-            && (connection.service_in_use().is_some() || has_its_address(only))
+            && (connection.service_in_use().is_some()
+                || (self != Self::Judged && has_its_address(only)))
         {
             return None;
         }
@@ -63,7 +66,10 @@ impl NamedCluster {
         own.retain(|timeline| Some(cluster_of(timeline)) == id.as_deref());
         if own.is_empty() {
             own.clone_from(&live);
-            own.retain(|it| family.contains(cluster_of(it)) || has_its_address(it));
+            let counts_address = self != Self::Judged || id.is_none();
+            own.retain(|it| {
+                family.contains(cluster_of(it)) || (counts_address && has_its_address(it))
+            });
         }
         let cluster = match own[..] {
             [] => return self.without_backups(&named.describe(), id),
@@ -86,6 +92,6 @@ impl NamedCluster {
         tracing::warn!(
             "the store's backups are of another cluster than {endpoints}. --cluster-id selects them"
         );
-        if self == Self::Required { Some(id) } else { None }
+        if self == Self::Preferred { None } else { Some(id) }
     }
 }

@@ -108,12 +108,16 @@ fn setup_does_not_move_the_service_to_another_cluster_unasked() {
 
 #[test]
 fn a_verdict_is_about_the_backups_of_the_named_cluster() {
-    let site = Site::new(&[]).with_own_store();
+    let mut site = Site::new(&[]).with_own_store();
     site.run(&format!("backup now --endpoints {}", site.wanted.url())).ok();
     for command in ["backup status", "backup check"] {
         site.run(&format!("{command} --endpoints {}", site.wanted.url())).ok();
         site.run(&format!("{command} --endpoints {}", site.other.url())).fails(4);
     }
+    site.replace_wanted();
+    site.run(&format!("backup check --endpoints {}", site.wanted.url())).fails(4);
+    let earlier = site.run(&format!("backup keys --endpoints {}", site.wanted.url()));
+    assert!(earlier.stdout.contains("/who/alpha"), "{}", earlier.stderr);
 }
 
 #[test]

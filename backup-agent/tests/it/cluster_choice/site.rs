@@ -53,7 +53,7 @@ pub struct Site {
     variables: Vec<(&'static str, String)>,
     root: TempDir,
     /// Outside `root`, where `doctor` would report it.
-    _data: TempDir,
+    data: TempDir,
 }
 
 impl Cluster {
@@ -113,8 +113,7 @@ impl Site {
         for cluster in [&wanted, &other] {
             cluster.etcdctl(&["put", &format!("/who/{}", cluster.member.name), "value"]);
         }
-        let mut site =
-            Self { wanted, other, flags: Vec::new(), variables: Vec::new(), root, _data: data };
+        let mut site = Self { wanted, other, flags: Vec::new(), variables: Vec::new(), root, data };
         site.write("bin/systemctl", "#!/bin/sh\n");
         let executable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(site.path("bin/systemctl"), executable).expect("changed");
@@ -197,6 +196,12 @@ impl Site {
             );
         }
         self
+    }
+
+    /// Starts a new cluster at the address of the wanted one.
+    pub fn replace_wanted(&mut self) {
+        self.wanted.member.kill();
+        self.wanted = Cluster::start(self.data.path(), "charlie", self.wanted.url());
     }
 
     /// Names the store, so that the service's settings do not apply.
