@@ -1,4 +1,4 @@
-//! What the tools advise an operator to do next. A step is a value until it is shown, and only this crate writes its command.
+//! What the tools advise an operator to do next. A step is a value until it is shown, and this crate then writes its command.
 //!
 //! ```text
 //! facts ─► choose ─► Step, Title ─► render ─► commands
