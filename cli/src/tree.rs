@@ -239,7 +239,7 @@ mod tests {
     fn every_flag_that_the_code_names_exists() {
         let tree = build();
         for flag in <quorate_advice::Flag as strum::IntoEnumIterator>::iter() {
-            assert!(has_flag(&tree, &flag.to_string()), "no command has {flag}");
+            assert!(has_flag(&tree, flag.as_ref()), "no command has {flag}");
         }
     }
 

@@ -91,6 +91,17 @@ pub enum End {
     Login(Login, Box<RetainedState>),
 }
 
+fn start_app(world: World, notice: Option<String>) -> io::Result<App> {
+    let mut app = App::new(world);
+    app.notice = notice;
+    if let Some(dir) = Audit::of_environment().journal_dir() {
+        app.world.interrupted = Interrupted::all_in(&dir);
+    }
+    let (width, height) = crossterm::terminal::size()?;
+    update(&mut app, Message::Resized(width, height));
+    Ok(app)
+}
+
 /// Runs the dashboard for one cluster until the operator or a signal ends it.
 pub async fn run(
     session: Session,
@@ -99,13 +110,7 @@ pub async fn run(
 ) -> io::Result<End> {
     let Session { world, options, audit, client, backup_reader, record, notes, status_message } =
         session;
-    let mut app = App::new(world);
-    app.notice = status_message;
-    if let Some(dir) = Audit::of_environment().journal_dir() {
-        app.world.interrupted = Interrupted::all_in(&dir);
-    }
-    let (width, height) = crossterm::terminal::size()?;
-    update(&mut app, Message::Resized(width, height));
+    let mut app = start_app(world, status_message)?;
     let auditor = Auditor::start(options, &audit);
     let recorder = FlushOnDrop(auditor.collector().recorder().clone());
     if let Some((path, limit)) = &record {

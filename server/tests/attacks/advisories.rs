@@ -2,8 +2,8 @@
 //! against etcd 3.5.1 if that release is affected.
 
 use super::fixture::{Fixture, TIMEOUT, nested, old_etcd, permission};
-use crate::common::requests::{always, create, put, range, watch_of};
-use crate::common::servers::curl_as;
+use crate::support::requests::{always, create, put, range, watch_of};
+use crate::support::servers::curl_as;
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;

@@ -1,7 +1,7 @@
 //! Authentication stays enforced across crashes, snapshots and leader changes.
 
 use super::fixture::{Caller, Fixture, TIMEOUT, permission};
-use crate::common::requests::range;
+use crate::support::requests::range;
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Requests that are cheap to send but expensive to serve. The server must stay up, serve others and bound its memory.
 
 use super::fixture::{Fixture, TIMEOUT, nested};
-use crate::common::requests::{always, put, range};
+use crate::support::requests::{always, put, range};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use testbed::programs;

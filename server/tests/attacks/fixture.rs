@@ -1,7 +1,7 @@
 //! The fixture for security tests: a cluster of Quorate or etcd, and clients with and without a token.
 
-pub use crate::common::caller::Caller;
-use crate::common::requests::{always, b, range};
+pub use crate::support::caller::Caller;
+use crate::support::requests::{always, b, range};
 use quorate_proto::authpb::{Permission, permission::Type};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;

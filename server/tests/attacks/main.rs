@@ -4,10 +4,10 @@
 #![allow(clippy::unwrap_used)]
 
 mod advisories;
-#[path = "../common/mod.rs"]
-#[allow(dead_code, reason = "each suite uses a part of it")]
-mod common;
 mod crash;
 mod expensive_requests;
 mod fixture;
+#[path = "../support/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod support;
 mod unauthenticated;

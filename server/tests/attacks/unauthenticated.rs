@@ -1,7 +1,7 @@
 //! Calls every RPC without a token and with an invalid one, so that a new RPC without an authentication check fails at once.
 
 use super::fixture::{Caller, Fixture, TIMEOUT};
-use crate::common::requests::{always, create, range, watch_of};
+use crate::support::requests::{always, create, range, watch_of};
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use quorate_proto::etcdserverpb as pb;

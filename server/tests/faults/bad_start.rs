@@ -13,7 +13,7 @@ use testbed::{Process, free_ports, free_url, member_flags, programs};
 
 use super::disk::Tmpfs;
 use super::fixture::READY_MAX;
-use crate::common::files::tree;
+use crate::support::files::tree;
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 

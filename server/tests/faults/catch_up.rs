@@ -18,7 +18,7 @@ use super::disk::Tmpfs;
 use super::fixture::{Fixture, STABLE_LEADER};
 use super::pause::put;
 use super::{query, rpc};
-use crate::common::requests;
+use crate::support::requests;
 
 /// Enough data that installing it takes much longer than delivering a signal.
 const TXNS: usize = 50;

@@ -13,7 +13,7 @@ use testbed::wait::until;
 use super::fixture::{Fixture, STABLE_LEADER};
 use super::query;
 use super::rpc::member_id;
-use crate::common::requests;
+use crate::support::requests;
 
 /// Without a transfer, no follower campaigns until this long after the last heartbeat.
 const SLOW_ELECTION: &str = "--election-timeout=5000";

@@ -17,7 +17,7 @@ use super::disk::Component;
 use super::fixture::{Fixture, TIMEOUT};
 use super::pause::put;
 use super::{query, rpc};
-use crate::common::requests;
+use crate::support::requests;
 
 /// Hangs the leader's WAL, and returns when a sync is blocked in it.
 async fn hang_wal(fixture: &Fixture, leader: usize) {

@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 
 use super::history::{History, Operation};
 use super::query;
-use crate::common::requests::{always, delete, put, range, txn};
+use crate::support::requests::{always, delete, put, range, txn};
 
 const CLIENTS: usize = 6;
 /// Keys shared by all clients. Each epoch uses new ones, to keep the histories short.

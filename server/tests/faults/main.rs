@@ -8,9 +8,6 @@
 
 mod bad_start;
 mod catch_up;
-#[path = "../common/mod.rs"]
-#[allow(dead_code, reason = "each suite uses a part of it")]
-mod common;
 mod crash;
 mod disk;
 mod fixture;
@@ -33,3 +30,6 @@ mod rpc;
 mod sick_member;
 mod slow_disk;
 mod stalled_disk;
+#[path = "../support/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod support;

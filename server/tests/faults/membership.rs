@@ -20,7 +20,7 @@ use super::disk::Component;
 use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT};
 use super::pause::put;
 use super::{query, rpc};
-use crate::common::requests;
+use crate::support::requests;
 
 /// Disables the strict check, which rejects changes until all members have been connected for five seconds.
 const FLAGS: &[&str] = &["--strict-reconfig-check=false"];

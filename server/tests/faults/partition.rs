@@ -9,7 +9,7 @@ use super::load::Load;
 use super::namespaces::IsolatedCluster;
 use super::pause::put;
 use super::{journal, linearizable, query};
-use crate::common::requests;
+use crate::support::requests;
 
 /// A member without quorum must fail a request within etcd's timeout (5 s plus two elections), plus a margin.
 /// The margin is too short for a second such timeout.

@@ -8,7 +8,7 @@ use testbed::wait::until;
 use super::fixture::{Fixture, seeded_rng};
 use super::load::Load;
 use super::{crash, query};
-use crate::common::requests;
+use crate::support::requests;
 
 const ROUNDS: usize = 5;
 const PAUSED_READS: usize = 8;

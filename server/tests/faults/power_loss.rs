@@ -25,7 +25,7 @@ use testbed::wait::until;
 use tokio::task::JoinSet;
 
 use super::fixture::seeded_rng;
-use crate::common::requests;
+use crate::support::requests;
 
 const WAL: &str = "/data/member/wal";
 const SNAP: &str = "/data/member/snap";

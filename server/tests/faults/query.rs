@@ -12,7 +12,7 @@ use testbed::wait::until;
 use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::common::requests::{create, range, watch_of};
+use crate::support::requests::{create, range, watch_of};
 
 /// Hashing reads the whole database, which takes seconds for a large one on a loaded host.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);

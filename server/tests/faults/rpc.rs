@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 
 use super::fixture::TIMEOUT;
 use super::query;
-use crate::common::requests;
+use crate::support::requests;
 
 /// Time limit of one attempt of a request that is retried.
 pub const ATTEMPT: Duration = Duration::from_secs(3);

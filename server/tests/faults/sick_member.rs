@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::disk::Component;
 use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT};
 use super::{query, rpc};
-use crate::common::requests;
+use crate::support::requests;
 
 const MIB: usize = 1 << 20;
 const SHORT_LOG: [&str; 3] = ["--snapshot-count=8", "--snapshot-catchup-entries=4", "--max-wals=1"];

@@ -8,7 +8,7 @@ use testbed::wait::until;
 use super::disk::Component;
 use super::fixture::{Fixture, READY_MAX, TIMEOUT};
 use super::{query, rpc};
-use crate::common::requests;
+use crate::support::requests;
 
 const MIB: u64 = 1 << 20;
 

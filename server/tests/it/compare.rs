@@ -2,8 +2,8 @@
 //!
 //! Long because it is one table: requests that differ in a single field are easier to read next to each other.
 
-use crate::common::requests::{always, b, delete, put, range, txn, watch_of};
-use crate::common::servers::launch_both;
+use crate::support::requests::{always, b, delete, put, range, txn, watch_of};
+use crate::support::servers::launch_both;
 use crate::wire::{Call, Caller, mask};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};

@@ -1,7 +1,7 @@
 //! Locks and elections: every RPC compared with etcd 3.7.4, cancellation of blocking requests, and leader failure.
 
-use crate::common::requests::b;
-use crate::common::servers::{launch_both, ours};
+use crate::support::requests::b;
+use crate::support::servers::{launch_both, ours};
 use crate::wire::{Caller, mask};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::v3electionpb as epb;

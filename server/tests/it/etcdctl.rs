@@ -1,6 +1,6 @@
 //! Runs three releases of `etcdctl` against a three-member cluster. The output of 3.7.4 must match its output against etcd 3.7.4.
 
-use crate::common::servers::{launch_both, ours};
+use crate::support::servers::{launch_both, ours};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use testbed::{Version, reference};

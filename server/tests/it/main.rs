@@ -3,9 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod auth;
-#[path = "../common/mod.rs"]
-#[allow(dead_code, reason = "each suite uses a part of it")]
-mod common;
 mod compare;
 mod concurrency;
 mod etcdctl;
@@ -13,4 +10,7 @@ mod http;
 mod peer_port;
 mod range_stream;
 mod request_bytes;
+#[path = "../support/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod support;
 mod wire;

@@ -1,7 +1,7 @@
 //! Compares `KV.RangeStream` with etcd 3.7.4 for every sort order and target, filters, limits and counts.
 
-use crate::common::requests::{put, range};
-use crate::common::servers::launch_both;
+use crate::support::requests::{put, range};
+use crate::support::servers::launch_both;
 use crate::wire::{Call, Caller, mask};
 use quorate_proto::etcdserverpb as pb;
 

@@ -1,6 +1,6 @@
 //! Checks that the WAL stores a request's bytes exactly as the client sent them.
 
-use crate::common::requests::b;
+use crate::support::requests::b;
 use crate::wire::Caller;
 use bytes::Bytes;
 use prost::Message;

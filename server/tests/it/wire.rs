@@ -1,8 +1,8 @@
 //! Sends table-driven gRPC requests to any etcd-compatible server, and renders the responses as comparable text with IDs, terms
 //! and addresses masked.
 
-pub use crate::common::caller::Caller;
-use crate::common::requests;
+pub use crate::support::caller::Caller;
+use crate::support::requests;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::fmt::Debug;

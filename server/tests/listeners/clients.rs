@@ -1,7 +1,7 @@
 //! Clients that must be accepted: three etcdctl releases with certificates, and both protocols on one port.
 
 use super::fixture::{HTTP, HTTPS, SingleNode, certificate_flags, curl, etcdctl, flags};
-use crate::common::servers::launch_tls;
+use crate::support::servers::launch_tls;
 use testbed::{Pki, Version, both_servers, free_port, programs};
 
 const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23];

@@ -2,7 +2,7 @@
 
 use super::calls::{connect, flagged, open, send};
 use super::fixture::{SingleNode, etcd};
-use crate::common::requests::{create, put, range, watch_of};
+use crate::support::requests::{create, put, range, watch_of};
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::read::GzDecoder;

@@ -2,8 +2,8 @@
 //! measurements are printed.
 
 use super::fixture::{POLLING, SingleNode};
-use crate::common::caller::Caller;
-use crate::common::requests::{create, watch_of};
+use crate::support::caller::Caller;
+use crate::support::requests::{create, watch_of};
 use quorate_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, WatchRequest,
 };

@@ -3,7 +3,7 @@
 
 use super::calls::{connect, framed, open, send};
 use super::fixture::{POLLING, SingleNode, metric, wait_for_metric};
-use crate::common::requests::{self, always, create, range, watch_of};
+use crate::support::requests::{self, always, create, range, watch_of};
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;

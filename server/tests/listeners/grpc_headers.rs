@@ -2,7 +2,7 @@
 
 use super::calls::{connect, framed, open, send};
 use super::fixture::{POLLING, SingleNode, both, curl, metric};
-use crate::common::requests::{self, create, watch_of};
+use crate::support::requests::{self, create, watch_of};
 use bytes::Bytes;
 use h2::client::ResponseFuture;
 use quorate_proto::v3electionpb::{CampaignRequest, LeaderRequest};

@@ -6,7 +6,7 @@ use super::wire::{
     ACK, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PADDED, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
 };
-use crate::common::requests::{self, create, watch_of};
+use crate::support::requests::{self, create, watch_of};
 use quorate_proto::etcdserverpb::LeaseKeepAliveRequest;
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;

@@ -8,9 +8,6 @@ mod calls;
 mod certificate_names;
 mod certificates;
 mod clients;
-#[path = "../common/mod.rs"]
-#[allow(dead_code, reason = "each suite uses a part of it")]
-mod common;
 mod compressed;
 mod conformance;
 mod crowd;
@@ -25,5 +22,8 @@ mod passwords;
 mod rejected_certificates;
 mod rotation;
 mod start;
+#[path = "../support/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod support;
 mod tools;
 mod wire;

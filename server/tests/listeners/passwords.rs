@@ -1,7 +1,7 @@
 //! Expensive logins queue behind each other without delaying other requests.
 
 use super::fixture::{SingleNode, etcdctl};
-use crate::common::caller::Caller;
+use crate::support::caller::Caller;
 use std::time::Duration;
 use testbed::{Version, programs};
 

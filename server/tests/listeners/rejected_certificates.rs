@@ -1,7 +1,7 @@
 //! Certificates that must be rejected on the client port and between members.
 
 use super::fixture::{HTTPS, POLLING, SingleNode, curl, etcdctl, flags};
-use crate::common::servers::launch_tls;
+use crate::support::servers::launch_tls;
 use testbed::wait::block_until;
 use testbed::{Leaf, Member, Pki, Version, both_servers, programs};
 

@@ -1,8 +1,8 @@
 //! Rotates certificates and CAs while members and clients keep running.
 
 use super::fixture::{POLLING, etcdctl, flags};
-use crate::common::requests;
-use crate::common::servers::launch_tls;
+use crate::support::requests;
+use crate::support::servers::launch_tls;
 use std::fs;
 use testbed::wait::block_until;
 use testbed::{Leaf, Pki, Version, programs};

@@ -3,7 +3,7 @@
 use super::fixture::{
     HTTP, HTTPS, SingleNode, certificate_flags, etcd, etcdctl, run, run_with_input,
 };
-use crate::common::servers::launch_tls;
+use crate::support::servers::launch_tls;
 use std::path::Path;
 use testbed::{Pki, Version, both_servers, programs};
 

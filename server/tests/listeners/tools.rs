@@ -1,7 +1,7 @@
 //! Runs Quorate's tools against TLS clusters: Quorate with client certificates, and etcd with `--auto-tls`.
 
 use super::fixture::{CommandOutput, HTTP, HTTPS, SingleNode, run};
-use crate::common::servers::launch_tls;
+use crate::support::servers::launch_tls;
 use testbed::{Pki, both_servers, programs};
 
 fn quorate(args: &[String]) -> CommandOutput {

@@ -1,7 +1,7 @@
 //! Cluster bootstrap through the discovery service and DNS, and systemd notifications.
 
 use super::fixture::{Caller, TIMEOUT, configure_member, failed_start, start_together};
-use crate::common::servers::{launch_tls, ours};
+use crate::support::servers::{launch_tls, ours};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use testbed::{Cluster, Dns, Member, Service, Version, free_port, free_ports, programs, reference};

@@ -1,7 +1,7 @@
 //! Compares automatic compaction with etcd 3.7.4: which revision is compacted, and when.
 
 use super::fixture::{Caller, TIMEOUT};
-use crate::common::servers::launch_both;
+use crate::support::servers::launch_both;
 use quorate_proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};
 use testbed::wait::{Polling, until};

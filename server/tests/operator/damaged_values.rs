@@ -1,8 +1,8 @@
 //! A member whose value log is damaged never serves the damaged value, and never keeps running as if it were healthy.
 
 use super::fixture::{Caller, TIMEOUT, failed_start};
-use crate::common::requests::range;
-use crate::common::servers::ours;
+use crate::support::requests::range;
+use crate::support::servers::ours;
 use quorate_proto::etcdserverpb as pb;
 use std::fs;
 use std::os::unix::fs::FileExt;

@@ -2,7 +2,7 @@
 //! requires root.
 
 use super::fixture::{Caller, POLLING, TIMEOUT};
-use crate::common::servers::curl_as;
+use crate::support::servers::curl_as;
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;

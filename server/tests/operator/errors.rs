@@ -2,7 +2,7 @@
 //! be provoked are listed with the reason.
 
 use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, until_logged};
-use crate::common::requests::{always, b, put, range};
+use crate::support::requests::{always, b, put, range};
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
 use quorate_proto::etcdserverpb as pb;

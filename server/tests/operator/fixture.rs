@@ -1,8 +1,8 @@
 //! The fixture for operator tests: Quorate or etcd members with custom flags, and a client.
 
-pub use crate::common::caller::Caller;
-use crate::common::requests::download;
-use crate::common::servers::ours;
+pub use crate::support::caller::Caller;
+use crate::support::requests::download;
+use crate::support::servers::ours;
 use quorate_proto::etcdserverpb as pb;
 use quorate_storage::{Backend, BackendOptions, ValueLayout};
 use std::path::Path;

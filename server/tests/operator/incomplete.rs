@@ -1,8 +1,8 @@
 //! A member with missing files, or with a snapshot copied into its directory, serves all of its data or does not start.
 
 use super::fixture::{Caller, TIMEOUT, configure_member, failed_start, until_logged};
-use crate::common::files::tree;
-use crate::common::servers::{ours, restore};
+use crate::support::files::tree;
+use crate::support::servers::{ours, restore};
 use quorate_proto::etcdserverpb as pb;
 use quorate_server::storage::{Backend, BackendOptions};
 use std::fs;

@@ -3,9 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod bootstrap;
-#[path = "../common/mod.rs"]
-#[allow(dead_code, reason = "each suite uses a part of it")]
-mod common;
 mod compaction;
 mod conversion;
 mod damaged_values;
@@ -30,6 +27,9 @@ mod serving_threads;
 mod slow_log;
 mod socket_options;
 mod spellings;
+#[path = "../support/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod support;
 mod tls_files;
 mod upgrade;
 mod values;

@@ -2,7 +2,7 @@
 
 use super::fixture::{Caller, TIMEOUT, until_logged};
 use super::probes::page;
-use crate::common::servers::ours;
+use crate::support::servers::ours;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use quorate_proto::etcdserverpb as pb;

@@ -1,8 +1,8 @@
 //! A quota holds as much data as in etcd, for any value size, and the database sizes mean the same.
 
 use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, with_layout};
-use crate::common::requests::{always, delete, put};
-use crate::common::servers::{ours, restore};
+use crate::support::requests::{always, delete, put};
+use crate::support::servers::{ours, restore};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;

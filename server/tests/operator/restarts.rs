@@ -2,7 +2,7 @@
 
 use super::fixture::{Caller, POLLING, TIMEOUT, until_logged};
 use super::probes::page;
-use crate::common::servers::ours;
+use crate::support::servers::ours;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal::{Reader, Replay};
 use quorate_proto::etcdserverpb as pb;

@@ -1,7 +1,7 @@
 //! Replaces members one at a time, as when moving to new hosts.
 
 use super::fixture::{Caller, POLLING, configure_member_on, until_logged};
-use crate::common::servers::ours;
+use crate::support::servers::ours;
 use quorate_proto::etcdserverpb as pb;
 use std::time::Duration;
 use testbed::wait::until;

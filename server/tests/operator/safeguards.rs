@@ -2,7 +2,7 @@
 
 use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, failed_start};
 use super::probes::page;
-use crate::common::servers::{launch_both, ours};
+use crate::support::servers::{launch_both, ours};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;

@@ -1,8 +1,8 @@
 //! The threads that serve connections never wait for the disk, and do no work whose cost grows with the amount of data.
 
 use super::fixture::{Caller, POLLING, TIMEOUT};
-use crate::common::requests::{always, create};
-use crate::common::servers::ours;
+use crate::support::requests::{always, create};
+use crate::support::servers::ours;
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};

@@ -1,7 +1,7 @@
 //! `request stats` and `apply request took too long`, compared with real etcd.
 
 use super::fixture::{Caller, POLLING};
-use crate::common::requests::{always, delete, put, range, txn};
+use crate::support::requests::{always, delete, put, range, txn};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::request_op::Request as Op;

@@ -1,7 +1,7 @@
 //! Certificate files on a file system that hangs.
 
 use super::fixture::{Caller, POLLING, TIMEOUT, configure_member_on, until_logged};
-use crate::common::servers::curl_as;
+use crate::support::servers::curl_as;
 use std::process::Command;
 use testbed::wait::until;
 use testbed::{Leaf, Pki, free_ports, programs};

@@ -1,7 +1,7 @@
 //! Upgrades a cluster of an earlier release one member at a time, under load.
 
 use super::fixture::{Caller, POLLING, TIMEOUT};
-use crate::common::requests::{create, range, watch_of};
+use crate::support::requests::{create, range, watch_of};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::etcdserverpb as pb;

@@ -10,7 +10,7 @@ use testbed::wait::until;
 
 use super::content::rows;
 use super::fixture::READY_MAX;
-use crate::common::requests;
+use crate::support::requests;
 
 const PASSWORD: &str = "secret";
 

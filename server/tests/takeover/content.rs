@@ -14,8 +14,8 @@ use quorate_proto::etcdserverpb::{
 
 use super::fixture::READY_MAX;
 use super::query;
-use crate::common::caller::Caller;
-use crate::common::requests;
+use crate::support::caller::Caller;
+use crate::support::requests;
 
 /// A lease with one attached key.
 pub const LEASE: i64 = 0x1234_5678;

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use super::accounts::client;
 use super::fixture::READY_MAX;
 use super::query;
-use crate::common::requests;
+use crate::support::requests;
 
 const WRITERS: usize = 8;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,9 +5,6 @@
 #![allow(clippy::unwrap_used, clippy::missing_docs_in_private_items)]
 
 mod accounts;
-#[path = "../common/mod.rs"]
-#[allow(dead_code, reason = "each suite uses a part of it")]
-mod common;
 mod content;
 mod fixture;
 mod guide;
@@ -21,4 +18,7 @@ mod round_trip;
 mod single_node;
 mod state;
 mod streamed;
+#[path = "../support/mod.rs"]
+#[allow(dead_code, reason = "each suite uses a part of it")]
+mod support;
 mod three_members;

@@ -11,7 +11,7 @@ use super::content::{alarm, alarms, fill, leased_keys, same_rows, save, write_mo
 use super::fixture::READY_MAX;
 use super::query;
 use super::single_node::SingleNode;
-use crate::common::requests;
+use crate::support::requests;
 
 /// Runs a program that must succeed, and returns its output.
 fn run(program: &Path, args: &[&str]) -> String {

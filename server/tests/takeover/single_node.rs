@@ -8,7 +8,7 @@ use testbed::{Process, free_url, member_flags};
 
 use super::fixture::READY_MAX;
 use super::query;
-use crate::common::requests;
+use crate::support::requests;
 
 const VALUE_BYTES: usize = 16 * 1024;
 

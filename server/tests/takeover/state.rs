@@ -14,8 +14,8 @@ use super::fixture::{Fixture, READY_MAX};
 use super::load::Load;
 use super::query;
 use super::single_node::SingleNode;
-use crate::common::caller::Caller;
-use crate::common::requests;
+use crate::support::caller::Caller;
+use crate::support::requests;
 
 /// Migrates a single member that has every kind of data and a separate WAL directory.
 async fn migrate_full_state(version: Version) {

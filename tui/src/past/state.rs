@@ -50,7 +50,7 @@ pub struct PastState {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Source {
     Store {
-        agent: Agent,
+        agent: Box<Agent>,
         /// The ID of the full backup that the state is built on.
         backup: String,
         timeline: String,

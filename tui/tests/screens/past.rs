@@ -82,8 +82,13 @@ fn impact() -> Impact {
 
 fn state(query_id: u64, agent: Agent, timeline: &str) -> PastState {
     let (backup, timeline) = ("20260314T030007Z-1200000-5be2a913".to_owned(), timeline.to_owned());
-    let source =
-        Source::Store { agent, backup, timeline, as_of: minutes_ago(10), may_be_outdated: false };
+    let source = Source::Store {
+        agent: Box::new(agent),
+        backup,
+        timeline,
+        as_of: minutes_ago(10),
+        may_be_outdated: false,
+    };
     PastState { query_id, source, revision: 1_204_000, warnings: Vec::new() }
 }
 

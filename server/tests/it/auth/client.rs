@@ -1,7 +1,7 @@
 //! Tests `quorate-client` with a password against three members.
 
-use crate::common::requests::put;
-use crate::common::servers::ours;
+use crate::support::requests::put;
+use crate::support::servers::ours;
 use quorate_client::{Client, Config, Credentials, EtcdError, WatchOptions};
 use quorate_proto::authpb::{Permission, permission::Type};
 use std::time::Duration;

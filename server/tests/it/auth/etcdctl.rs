@@ -1,8 +1,8 @@
 //! Runs etcdctl's auth, user, role, lock and elect commands against three members with TLS, client certificates and
 //! authentication. Output and exit codes must match etcd 3.7.4, and older etcdctl releases must work.
 
-use crate::common::servers::launch_tls;
 use crate::etcdctl::{Line, error_line, mask, run};
+use crate::support::servers::launch_tls;
 use std::path::Path;
 use testbed::{Cluster, Pki, Version, programs, reference};
 

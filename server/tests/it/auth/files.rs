@@ -1,8 +1,8 @@
 //! Restores etcd's snapshot into Quorate and the reverse. Authentication must work, and the auth rows must be equal.
 
 use super::pair::{ANONYMOUS, Pair, add_user, add_user_without_password, auth, grant};
-use crate::common::requests::download;
-use crate::common::servers::restore;
+use crate::support::requests::download;
+use crate::support::servers::restore;
 use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Enable, GrantRole, RoleAdd, Status};
 use prost::Message;

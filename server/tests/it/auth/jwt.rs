@@ -1,8 +1,8 @@
 //! JWTs are interchangeable between etcd and Quorate, and both detect an outdated one.
 
 use super::pair::{ANONYMOUS, Pair, accounts, add_user, auth, grant};
-use crate::common::requests::{create, watch_of};
-use crate::common::servers::ours;
+use crate::support::requests::{create, watch_of};
+use crate::support::servers::ours;
 use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Enable, GrantRole, Login, RoleAdd, UserGet};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};

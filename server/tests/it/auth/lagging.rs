@@ -1,7 +1,7 @@
 //! Writes to a member that was paused with SIGSTOP while permissions changed, compared with etcd 3.7.4.
 
 use super::pair::{accounts, grant, revoke};
-use crate::common::servers::launch_tls;
+use crate::support::servers::launch_tls;
 use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Disable, Enable};
 use quorate_proto::authpb::permission::Type::Readwrite;

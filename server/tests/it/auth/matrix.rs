@@ -1,7 +1,7 @@
 //! The permission matrix: users × requests × key ranges, with each response compared with etcd's.
 
 use super::pair::{ANONYMOUS, FOREIGN_TOKEN, MALFORMED_TOKEN, Pair, Step, add_user, auth, grant};
-use crate::common::requests::{always, b, create, put, range, txn, watch_of};
+use crate::support::requests::{always, b, create, put, range, txn, watch_of};
 use crate::wire::{AuthCall, Call};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;

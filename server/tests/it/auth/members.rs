@@ -1,7 +1,7 @@
 //! Authentication across three members: tokens and revocations apply everywhere, and users survive SIGKILL.
 
 use super::pair::{accounts, grant, revoke};
-use crate::common::servers::ours;
+use crate::support::servers::ours;
 use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Readwrite;

@@ -1,7 +1,7 @@
 //! Revokes the permission of an election observer, compared with etcd 3.7.4.
 
 use super::pair::{accounts, grant, revoke};
-use crate::common::requests::b;
+use crate::support::requests::b;
 use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Read;

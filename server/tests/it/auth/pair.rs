@@ -1,7 +1,7 @@
 //! Quorate and etcd 3.7.4 side by side, with the same users logged in to both.
 
-use crate::common::requests::b;
-use crate::common::servers::launch_both;
+use crate::support::requests::b;
+use crate::support::servers::launch_both;
 use crate::wire::{AuthCall, Call, Caller, mask};
 use quorate_proto::authpb::{Permission, UserAddOptions, permission::Type};
 use quorate_proto::etcdserverpb as pb;

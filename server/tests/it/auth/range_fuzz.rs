@@ -1,7 +1,7 @@
 //! Fuzzes permissions with random ranges and every special form of range end. Quorate and etcd must allow the same requests.
 
 use super::pair::{ANONYMOUS, Pair, add_user, auth, grant, revoke};
-use crate::common::requests::b;
+use crate::support::requests::b;
 use crate::wire::{AuthCall, Call};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;

@@ -1,8 +1,8 @@
 //! Passwords and tokens appear neither in the debug log nor in plaintext on disk.
 
 use super::pair::{add_user, change_password};
-use crate::common::files::tree;
-use crate::common::servers::ours;
+use crate::support::files::tree;
+use crate::support::servers::ours;
 use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Enable, GrantRole};
 use quorate_proto::etcdserverpb as pb;

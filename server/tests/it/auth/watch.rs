@@ -1,8 +1,8 @@
 //! A watch is cancelled when its user loses permission. etcd does not do this.
 
 use super::pair::{accounts, add_user, change_password, grant, revoke};
-use crate::common::requests::{create, watch_of};
-use crate::common::servers::ours;
+use crate::support::requests::{create, watch_of};
+use crate::support::servers::ours;
 use crate::wire::{AuthCall, Call, Caller};
 use AuthCall::{Disable, Enable, GrantRole, RevokeRole, RoleAdd, UserDelete};
 use quorate_proto::authpb::permission::Type::{Read, Write};

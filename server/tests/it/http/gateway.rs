@@ -1,7 +1,7 @@
 //! Sends curl-style requests to every gateway path, and compares status, headers and body with etcd 3.7.4.
 
 use super::raw::{HttpRequest, ask, get, post};
-use crate::common::servers::launch_both;
+use crate::support::servers::launch_both;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use super::raw::{ask, post};
 use super::scrape::Scrape;
-use crate::common::servers::{launch_both, ours};
+use crate::support::servers::{launch_both, ours};
 use testbed::{Cluster, docs};
 
 /// The metrics that a fresh member must expose: those without labels, and labelled ones that have a value from the start.

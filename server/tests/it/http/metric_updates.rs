@@ -2,7 +2,7 @@
 
 use super::raw::{ask, get, post, send};
 use super::scrape::Scrape;
-use crate::common::servers::ours;
+use crate::support::servers::ours;
 use std::time::Duration;
 use testbed::wait::{block_until, require};
 

@@ -212,7 +212,8 @@ impl Task {
         };
         let index = Index::open(&file, scratch, &self.replier).await?;
         let Fetched { id: backup, timeline, as_of, may_be_outdated, warnings, .. } = fetched;
-        let source = Source::Store { agent, backup, timeline, as_of, may_be_outdated };
+        let source =
+            Source::Store { agent: Box::new(agent), backup, timeline, as_of, may_be_outdated };
         Ok(self.register_index(index, source, &warnings))
     }
 
