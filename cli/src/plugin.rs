@@ -38,7 +38,9 @@ fn parse(tree: &clap::Command, line: &Line, ui: &Ui) -> Result<Request> {
     } else {
         of_command(&Command::from_arg_matches(&matches).map_err(invalid)?)
     };
-    if let Some((_, given)) = matches.subcommand().filter(|_| line.family != Family::Offline) {
+    if line.family != Family::Offline
+        && let Some((_, given)) = matches.subcommand()
+    {
         request.connection = ConnectionFlags::from_arg_matches(given).map_err(invalid)?;
     }
     Ok(request)

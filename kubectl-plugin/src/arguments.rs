@@ -119,7 +119,10 @@ impl Arguments {
         let is_below_ctl = self.is_ctl();
         let parent = self.commands(tree).pop().unwrap_or(tree);
         let may_be_name = is_below_ctl || self.operand_indexes.is_empty();
-        let Some(command) = parent.find_subcommand(&word).filter(|_| may_be_name) else {
+        if !may_be_name {
+            return false;
+        }
+        let Some(command) = parent.find_subcommand(&word) else {
             return false;
         };
         self.names.push(command.get_name().to_owned());

@@ -165,9 +165,10 @@ impl<'a> Imported<'a> {
 
 fn print_imported(ui: &Ui, imported: &Imported<'_>) {
     let Imported { file, id, revision, total_keys, .. } = imported;
-    match imported.is_new {
-        true => ui.print(format!("{} imported as backup {id} and pinned", file.display())),
-        false => ui.print(format!("{} was already imported as backup {id}", file.display())),
+    if imported.is_new {
+        ui.print(format!("{} imported as backup {id} and pinned", file.display()));
+    } else {
+        ui.print(format!("{} was already imported as backup {id}", file.display()));
     }
     let source = imported.dated_by.map_or("its manifest", DateSource::describe);
     ui.print(format!("  taken     {} (from {source})", print::time(imported.taken_at)));

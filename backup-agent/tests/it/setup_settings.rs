@@ -121,7 +121,7 @@ async fn every_setting_is_saved_from_a_flag_a_variable_and_a_config_file() {
             _ => host.agent().with("--config", text(&host.path("config"))),
         };
         let flags = given.iter().map(|(name, value)| format!("--{name}={value}"));
-        let flags = Vec::from_iter(flags.filter(|_| way == "flag"));
+        let flags = if way == "flag" { Vec::from_iter(flags) } else { Vec::new() };
         let words = ["setup", "--yes"].into_iter().chain(flags.iter().map(String::as_str));
         setup.backup(&Vec::from_iter(words)).await.ok();
 

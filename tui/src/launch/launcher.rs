@@ -100,7 +100,9 @@ impl Launcher<'_> {
                 let session = self.connect(&file, self.profile(), None).await?;
                 // --check must print only one line, and monitoring systems merge stderr into stdout, so it omits the
                 // notes.
-                if let Some(chosen) = self.context.connection.chosen().filter(|_| !flags.check) {
+                if !flags.check
+                    && let Some(chosen) = self.context.connection.chosen()
+                {
                     chosen.target.notes.iter().for_each(|note| self.context.ui.note(note));
                 }
                 return print_once(session, flags, &self.context.ui).await;

@@ -22,7 +22,7 @@ pub(super) async fn print_once(mut session: Session, flags: &Flags, ui: &Ui) -> 
     // Monitoring runs this every minute, which is too often to list an object store.
     session.audit.backup.take_if(|source| matches!(source, BackupSource::Store(_)));
     let thresholds = &session.world.settings.thresholds;
-    let state = quorate_files::user_state_dir().filter(|_| flags.check);
+    let state = if flags.check { quorate_files::user_state_dir() } else { None };
     let examination = examine_for_monitoring(
         session.options,
         session.audit,

@@ -150,11 +150,10 @@ impl Details<'_> {
     }
 
     fn expiry(&self, at: Timestamp) -> String {
-        match at > self.world.now {
-            true => format!("expires in {}", self.world.short_age(at)),
-            false => {
-                format!("expired {} ago", self.world.short_age(at))
-            }
+        if at > self.world.now {
+            format!("expires in {}", self.world.short_age(at))
+        } else {
+            format!("expired {} ago", self.world.short_age(at))
         }
     }
 }

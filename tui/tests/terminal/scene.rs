@@ -112,7 +112,7 @@ pub fn one_member(server: &Path) -> Cluster {
     Cluster::start_as(Setup { server: server.to_owned(), n_members: 1, flags: Vec::new() })
 }
 
-/// One etcd member that advertises a proxy's URL in place of its own.
+/// One etcd member that advertises a proxy's URL instead of its real one.
 pub fn behind_proxy(url: &str) -> Cluster {
     let server = reference(Version::V3_7_4, "etcd");
     let setup = Setup { server, n_members: 1, flags: Vec::new() };

@@ -110,9 +110,10 @@ impl HistoryCommand {
             }));
             return Ok(());
         }
-        match listing.events.is_empty() {
-            true => ui.print("No changes were found."),
-            false => ui.print(format!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE")),
+        if listing.events.is_empty() {
+            ui.print("No changes were found.");
+        } else {
+            ui.print(format!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE"));
         }
         // All events of a namespace's deletion have the same command.
         for events in listing.events.chunk_by(|a, b| a.1 == b.1) {

@@ -126,6 +126,7 @@ impl Dialogue<'_> {
 /// The state that the operator has chosen, or else the live cluster.
 fn point(options: &Options) -> Point {
     let live = !options.names_backup();
+    let is_from_store = !live && options.file().is_none();
     Point {
         time: options.time(),
         revision: options.revision,
@@ -133,7 +134,7 @@ fn point(options: &Options) -> Point {
         from_file: options.file().cloned(),
         from_data_dir: None,
         live,
-        cluster_id: options.cluster_id.clone().filter(|_| !live && options.file().is_none()),
+        cluster_id: if is_from_store { options.cluster_id.clone() } else { None },
     }
 }
 

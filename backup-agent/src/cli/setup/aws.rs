@@ -62,7 +62,7 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
 fn adopt_address(Dialogue { settings, given, .. }: &mut Dialogue, aws: &AwsSettings) {
     // The variable is saved as it is, because it also applies in addition to the system's CAs.
     let of_profile =
-        aws.ca_bundle.as_ref().filter(|_| environment::var_os("AWS_CA_BUNDLE").is_none());
+        if environment::var_os("AWS_CA_BUNDLE").is_none() { aws.ca_bundle.as_ref() } else { None };
     for (flag, value) in [
         (ENDPOINT.flag, aws.endpoint.as_ref().map(|endpoint| endpoint.url.clone())),
         (REGION.flag, aws.region.clone()),
@@ -72,7 +72,9 @@ fn adopt_address(Dialogue { settings, given, .. }: &mut Dialogue, aws: &AwsSetti
             of_profile.and_then(|file| Some(std::path::absolute(file).ok()?.display().to_string())),
         ),
     ] {
-        if let Some(value) = value.filter(|_| given.get(flag).is_none()) {
+        if let Some(value) = value
+            && given.get(flag).is_none()
+        {
             settings.set(flag, value);
         }
     }
@@ -84,7 +86,10 @@ fn endpoint_of(settings: &Settings) -> Option<String> {
 
 /// The shell's endpoint, unless it is the service's or a flag overrides it.
 fn other_endpoint(dialogue: &Dialogue, aws: &AwsSettings) -> Option<String> {
-    let endpoint = aws.endpoint.as_ref().filter(|_| dialogue.given.get(ENDPOINT.flag).is_none())?;
+    if dialogue.given.get(ENDPOINT.flag).is_some() {
+        return None;
+    }
+    let endpoint = aws.endpoint.as_ref()?;
     let is_same = is_same_endpoint(&endpoint_of(&dialogue.settings), &Some(endpoint.url.clone()));
     (!is_same).then(|| endpoint.to_string())
 }

@@ -97,8 +97,12 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     let mut container_dirs = vec![on_host("/proc")];
     container_dirs.extend(container_roots.map(|mount| mount.host.clone()));
     let is_saved = dialogue.given.get(Flag::Endpoints).is_none() && !flags.is_local();
-    let members = cluster::members_file(&connection, &crate::cli::service::spool_dir());
-    let config = cluster::config(&connection, members.filter(|_| is_saved)).await?;
+    let members = if is_saved {
+        cluster::members_file(&connection, &crate::cli::service::spool_dir())
+    } else {
+        None
+    };
+    let config = cluster::config(&connection, members).await?;
     reject_temporary_files(&config, &container_dirs)?;
     let client = Client::connect(config.clone()).await;
     let client = client.map_err(|error| BackupError::request(error.to_string(), &error))?;

@@ -144,8 +144,8 @@ fn variables(settings: &Settings) -> Variables {
         let value = settings.get_by_name(&flag);
         // A saved URL stays where it is.
         if value.is_some() || !urls.contains(&flag) {
-            variables
-                .insert(variable_of(&flag), value.filter(|_| !is_credential).map(str::to_owned));
+            let value = if is_credential { None } else { value.map(str::to_owned) };
+            variables.insert(variable_of(&flag), value);
         }
     }
     // A flag overrides these, but without it they would bring back the old value.

@@ -1,4 +1,4 @@
-//! A host with two clusters, in a network namespace of its own, so that the test decides who has the default endpoint.
+//! A host with two clusters, in a separate network namespace, so that the test decides which one has the default endpoint.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

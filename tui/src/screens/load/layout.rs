@@ -111,9 +111,10 @@ fn draw_pane(screen: &LoadScreen, tabs: &[Pane], world: &World, buffer: &mut Buf
     for tab in tabs {
         let gap = if title.spans.is_empty() { "" } else { "  " };
         title.push_span(Span::styled(gap, theme.quiet));
-        title.push_span(match *tab == pane {
-            true => Span::styled(tab.to_string(), theme.title),
-            false => Span::styled(tab.to_string().to_lowercase(), theme.quiet),
+        title.push_span(if *tab == pane {
+            Span::styled(tab.to_string(), theme.title)
+        } else {
+            Span::styled(tab.to_string().to_lowercase(), theme.quiet)
         });
     }
     let panel = Panel {

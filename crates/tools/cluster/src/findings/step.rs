@@ -37,9 +37,9 @@ pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
         cluster.local_members().flat_map(|local| &local.examined.peers).map(|peer| &peer.url);
     // An endpoint may be a load balancer, so the member list is better.
     let is_unlisted = !is_on_member_host && cluster.members.is_empty();
-    let given = cluster.access.endpoints.iter().filter(|_| is_unlisted);
+    let given = if is_unlisted { cluster.access.endpoints.as_slice() } else { &[] };
     let mut urls = listed.chain(of_local).chain(given).filter(|url| !is_on_every_host(url));
-    let first = urls.next().filter(|_| cluster.place().via == Via::Shell);
+    let first = if cluster.place().via == Via::Shell { urls.next() } else { None };
     match first {
         _ if cluster.audit.is_over_ssh => Examination::Done,
         None => Examination::OnEach(Step::Examine { user }),

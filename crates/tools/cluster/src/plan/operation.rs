@@ -139,11 +139,10 @@ pub(super) fn command(cluster: &ClusterSnapshot, act: &Operation) -> Option<quor
             let chosen: Vec<_> = members.iter().filter_map(|id| cluster.member(*id)).collect();
             let targets: Vec<_> = chosen.iter().map(|member| Target::of(cluster, member)).collect();
             // A member behind a load balancer has no URL that selects it.
-            match chosen.is_empty()
-                || chosen.iter().any(|member| cluster.is_behind_balancer(member))
-            {
-                true => guarded(&["defrag", Flag::Cluster.as_ref()]),
-                false => tool.step_at(&targets, &["defrag", Flag::Guarded.as_ref()]),
+            if chosen.is_empty() || chosen.iter().any(|member| cluster.is_behind_balancer(member)) {
+                guarded(&["defrag", Flag::Cluster.as_ref()])
+            } else {
+                tool.step_at(&targets, &["defrag", Flag::Guarded.as_ref()])
             }
         }
         Operation::Compact { revision } => {

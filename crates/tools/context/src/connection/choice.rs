@@ -50,14 +50,14 @@ impl Connection {
         &self.sources
     }
 
-    /// The same command with another profile. The cluster is chosen anew.
+    /// The same command with another profile. The cluster is chosen again.
     pub fn with_profile(&self, name: &str, profile: &Profile) -> Result<Self> {
         let mut sources = Sources { profile: Some(profile.clone()), ..self.sources.clone() };
         sources.flags.own.profile = Some(name.to_owned());
         Self::new(sources)
     }
 
-    /// The same command with these flags over its own. The cluster is chosen anew.
+    /// The same command with these flags, which override the existing ones. The cluster is chosen again.
     pub fn with_flags(&self, flags: ConnectionFlags) -> Self {
         let sources =
             Sources { flags: flags.or(self.sources.flags.clone()), ..self.sources.clone() };

@@ -20,7 +20,7 @@ pub struct Chosen {
 }
 
 impl Chosen {
-    /// It reads the password file anew.
+    /// Reads the password file on every call.
     pub fn config(&self) -> Result<Config> {
         Ok(self.target.apply(self.flags.config(self.endpoints.clone())?))
     }

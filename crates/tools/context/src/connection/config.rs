@@ -15,7 +15,7 @@ impl ConnectionFlags {
         [cacert, cert, key, &self.own.password_file].into_iter().flatten().cloned().collect()
     }
 
-    /// The client's configuration for these endpoints. It reads the password file anew.
+    /// The client's configuration for these endpoints. Reads the password file on every call.
     pub fn config(&self, endpoints: Vec<String>) -> Result<Config, ConnectionError> {
         let flags = &self.etcdctl;
         let default = Config::default();

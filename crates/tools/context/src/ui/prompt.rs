@@ -66,7 +66,12 @@ impl Ui {
     fn ask_once(&self, question: &str, default: Option<&str>) -> Option<String> {
         let shown = default.map(|default| format!(" [{default}]")).unwrap_or_default();
         let answer = self.read_line(&format!("{question}{shown}: "))?;
-        Some(default.filter(|_| answer.is_empty()).map_or(answer, str::to_owned))
+        if answer.is_empty()
+            && let Some(default) = default
+        {
+            return Some(default.to_owned());
+        }
+        Some(answer)
     }
 
     /// True if the operator types `word`.

@@ -38,7 +38,7 @@ pub fn write_reply(
     result: Result<Value, Failed>,
     output: Option<&Path>,
 ) -> io::Result<()> {
-    let mut file = output.filter(|_| result.is_ok()).map(std::fs::File::open).transpose()?;
+    let mut file = if result.is_ok() { output.map(std::fs::File::open).transpose()? } else { None };
     let reply = match result {
         Ok(value) => {
             let metadata = file.as_ref().map(std::fs::File::metadata).transpose()?;

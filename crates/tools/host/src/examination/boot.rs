@@ -27,9 +27,10 @@ pub(crate) fn stays_down(member: &Installation) -> Option<Fault> {
             let unit =
                 if runtime == "podman" { "podman-restart.service" } else { "docker.service" };
             // A user's own engine has a unit of that user.
-            let of_engine =
-                || of_unit(host, unit).filter(|_| runtime != "podman" || host.is_caller_root());
-            of_container(member, &container).or_else(of_engine)
+            if runtime == "podman" && !host.is_caller_root() {
+                return of_container(member, &container);
+            }
+            of_container(member, &container).or_else(|| of_unit(host, unit))
         }
         Control::Unmanaged => None,
     }

@@ -40,7 +40,7 @@ async fn survey_host(
     ssh: Option<&Destination>,
     options: &Options,
 ) -> Planning<SurveyedHost> {
-    let name = options.hosts.member.as_deref().filter(|_| ssh.is_none());
+    let name = if ssh.is_none() { options.hosts.member.as_deref() } else { None };
     let error = match connections.get(ssh).run(Operation::Survey(name.map(str::to_owned))).await {
         Ok(survey) => return Ok(SurveyedHost { ssh: ssh.cloned(), survey }),
         Err(error) => with_leave_out_hint(error),

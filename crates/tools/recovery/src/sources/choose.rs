@@ -65,7 +65,9 @@ pub async fn choose(
     pick: usize,
 ) -> Result<Choice> {
     let mut warnings = Vec::new();
-    if let Some(path) = options.file().filter(|_| !options.with_wal()) {
+    if let Some(path) = options.file()
+        && !options.with_wal()
+    {
         let source = file_source(path, &options.temp_dir).await?;
         let (inventory, examined, compared) = (inventory_of(&source.origin, None)?, None, None);
         return Ok(Choice { source, inventory, examined, compared, warnings, objection: None });

@@ -167,11 +167,8 @@ pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -
 async fn move_data(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
     let managed = workspace.member(in_place, index);
     let log_end = saved_log_ends(workspace).remove(managed.member.name());
-    change_data(
-        &managed,
-        DataAction::SetAside(log_end.filter(|_| !workspace.request.is_later_lost)),
-    )
-    .await
+    let log_end = if workspace.request.is_later_lost { None } else { log_end };
+    change_data(&managed, DataAction::SetAside(log_end)).await
 }
 
 async fn revert(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
