@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_advice::Flag;
 use quorate_cluster::plan::Operation;
 use quorate_keyspace::restore::Transfer;
 use quorate_observe::{AlarmKind, Measure};
@@ -167,7 +168,8 @@ fn undo_last_change(world: &mut World) -> Result<Vec<Request>, String> {
         && id.is_none_or(|id| id < later.id)
     {
         let title = &later.title;
-        let restore = world.settings.place.command(&["restore-keys", "--from-file", "FILE"]);
+        let restore =
+            world.settings.place.command(&["restore-keys", Flag::FromFile.as_ref(), "FILE"]);
         return Err(format!("use {restore} to undo the last change, \"{title}\""));
     }
     let plan = id.and_then(|id| open_undo(id, world));

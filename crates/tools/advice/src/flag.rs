@@ -90,7 +90,6 @@ pub enum Flag {
     PeerUrls,
     Physical,
     Pod,
-    Prefix,
     PrintConfig,
     Reclaim,
     Resume,

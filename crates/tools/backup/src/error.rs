@@ -5,7 +5,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::{Call, Hint, Tip, shell};
+use quorate_advice::{Call, Flag, Hint, Tip, shell};
 use quorate_client::{ClientError, EtcdError, Obstacle};
 use quorate_files::FileError;
 use quorate_keyspace::restore::Finding;
@@ -333,7 +333,8 @@ impl From<quorate_keyspace::Error> for BackupError {
                 Self::Io { action: "cannot use the undo file", path, source }
             }
             (Error::Scratch(source), _) => {
-                Self::Io { action: "write a temporary file in", path: "--spool-dir".into(), source }
+                let path = PathBuf::from(Flag::SpoolDir.to_string());
+                Self::Io { action: "write a temporary file in", path, source }
             }
             (Error::Compacted(_) | Error::FutureRevision { .. }, _) => Self::NotFound { what },
             (Error::Cluster(error), None) => Self::request(what, &error),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_client::{Config, Credentials};
 use quorate_net::MemberUrl;
 
@@ -13,18 +13,18 @@ impl Access {
     pub fn of(config: &Config, place: &Place) -> Self {
         let mut flags = Vec::new();
         if let Some(tls) = &config.tls {
-            let mut file = |flag: &str, path: Option<&Path>| {
-                flags.extend(path.map(|path| format!("--{flag}={}", path.display())));
+            let mut file = |flag: Flag, path: Option<&Path>| {
+                flags.extend(path.map(|path| format!("{flag}={}", path.display())));
             };
-            file("cacert", tls.ca.as_deref());
-            file("cert", tls.cert.as_deref());
-            file("key", tls.key.as_deref());
+            file(Flag::Cacert, tls.ca.as_deref());
+            file(Flag::Cert, tls.cert.as_deref());
+            file(Flag::Key, tls.key.as_deref());
             if tls.skip_verify {
-                flags.push("--insecure-skip-tls-verify".into());
+                flags.push(Flag::InsecureSkipTlsVerify.to_string());
             }
         }
         if let Some(Credentials::Password { user, .. }) = &config.credentials {
-            flags.push(format!("--user={user}"));
+            flags.push(format!("{}={user}", Flag::User));
         }
         let endpoints = config.endpoints.iter().map(|endpoint| without_user(endpoint)).collect();
         let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -36,7 +36,8 @@ impl Access {
 
     /// Whether requests authenticate with a password.
     pub fn has_user(&self) -> bool {
-        self.flags.iter().any(|flag| flag.starts_with("--user="))
+        let prefix = format!("{}=", Flag::User);
+        self.flags.iter().any(|flag| flag.starts_with(&prefix))
     }
 }
 

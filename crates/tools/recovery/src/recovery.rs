@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_advice::Call;
 use quorate_advice::progress::report_step;
+use quorate_advice::{Call, Flag};
 use quorate_backup::store::SnapshotStore;
 use quorate_control::config_file::{remove, with_suffix};
 use quorate_files::durable::create_private_dir;
@@ -127,8 +127,11 @@ impl Recovery {
                 report_step("The recovery is not finished. Run this command again to resume it.");
             }
             (_, Phase::Restoring) => {
-                let flags =
-                    if workspace.request.undoes_rollback() { "--undo --abandon" } else { "--undo" };
+                let flags = if workspace.request.undoes_rollback() {
+                    format!("{} {}", Flag::Undo, Flag::Abandon)
+                } else {
+                    Flag::Undo.to_string()
+                };
                 report_step(&format!("{resume}, or add {flags} to roll it back."));
             }
             (_, Phase::Serving) => report_step(&format!("{resume}.")),

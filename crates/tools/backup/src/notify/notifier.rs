@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_files::durable::create_private_file;
 use serde_json::{Map, Value};
 
@@ -60,9 +60,10 @@ impl Notifier {
     }
 
     pub async fn run_hook(&self, event: &Event) -> Result<(), String> {
-        let (flag, command) = match event.kind.is_success() {
-            true => ("--on-success", &self.on_success),
-            false => ("--on-failure", &self.on_failure),
+        let (flag, command) = if event.kind.is_success() {
+            (Flag::OnSuccess, &self.on_success)
+        } else {
+            (Flag::OnFailure, &self.on_failure)
         };
         let Some(command) = command else { return Ok(()) };
         let fields = fields(event, &self.host, &self.store, &self.place);
