@@ -29,7 +29,8 @@ fn is_removal_blocked(snapshot: &ClusterSnapshot, at: usize) -> bool {
 #[ignore = "long"]
 async fn a_follower_without_the_log_is_not_relied_on() {
     let [_, server] = servers();
-    let mut cluster = start(&server, 3, &[]);
+    // After about two election timeouts, the leader uses the follower's tunnel. It must count as stalled before that.
+    let mut cluster = start(&server, 3, &["--election-timeout=4000"]);
     let collector = watch(cluster.endpoints());
     let snapshot = until_healthy(&collector).await;
     let (leader, [behind, healthy]) = roles(&snapshot);
@@ -52,11 +53,10 @@ async fn a_follower_without_the_log_is_not_relied_on() {
     let once = Collector::poll_once(Config::new(cluster.endpoints()), PROBE_TIMEOUT).await;
     assert!(is_removal_blocked(&once, healthy), "{once:#?}");
     assert!(!is_removal_blocked(&once, behind), "{once:#?}");
-    let snapshot = wait_for(&collector, "no fault tolerance", |snapshot| {
-        snapshot.fault_tolerance() == Some(0)
+    wait_for(&collector, "no fault tolerance", |snapshot| {
+        snapshot.fault_tolerance() == Some(0) && rules(snapshot).contains(&"quorum")
     })
     .await;
-    assert!(rules(&snapshot).contains(&"quorum"), "{snapshot:#?}");
 }
 
 /// The proxy accepts each connection and then closes it.
