@@ -107,6 +107,25 @@ fn setup_does_not_move_the_service_to_another_cluster_unasked() {
 }
 
 #[test]
+fn rejoin_does_not_take_a_wiped_host_from_its_working_cluster() {
+    let peer_url = "http://127.0.0.2:2380";
+    let mut site = Site::new(&[(DefaultEndpoint, Wanted)]).with_wiped_member(peer_url);
+    let rejoin = format!("rejoin --dry-run --endpoints {}", site.other.url());
+    let is_refused = |site: &Site| site.run(&rejoin).stderr.contains("m is a member of cluster");
+    assert!(!is_refused(&site), "its cluster does not list it yet");
+
+    site.wanted.etcdctl(&["member", "add", "m", "--learner", "--peer-urls", peer_url]);
+    assert!(is_refused(&site));
+    let refusal = site.run(&rejoin).fails(7).stderr;
+    for part in [&site.wanted.id[..8], &site.other.id[..8], "ctl member remove"] {
+        assert!(refusal.contains(part), "{refusal}");
+    }
+
+    site.wanted.member.kill();
+    assert!(!is_refused(&site), "its cluster is down");
+}
+
+#[test]
 fn a_verdict_is_about_the_backups_of_the_named_cluster() {
     let mut site = Site::new(&[]).with_own_store();
     site.run(&format!("backup now --endpoints {}", site.wanted.url())).ok();

@@ -43,7 +43,7 @@ pub struct Cluster {
     pub member: Member,
     /// An address that the member does not advertise.
     pub second_url: String,
-    id: String,
+    pub id: String,
 }
 
 pub struct Site {
@@ -195,6 +195,17 @@ impl Site {
                 &format!("[Service]\nExecStart={start}\n"),
             );
         }
+        self
+    }
+
+    /// Installs a member without data, whose settings name the host of the default endpoint as its peer.
+    pub fn with_wiped_member(self, peer_url: &str) -> Self {
+        let start = format!(
+            "/usr/bin/etcd --name m --data-dir /m --listen-client-urls http://127.0.0.2:2379 \
+             --listen-peer-urls {peer_url} --initial-advertise-peer-urls {peer_url} \
+             --initial-cluster m={peer_url},n=http://127.0.0.1:2380"
+        );
+        self.write("etc/systemd/system/etcd.service", &format!("[Service]\nExecStart={start}\n"));
         self
     }
 

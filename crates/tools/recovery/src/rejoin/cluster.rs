@@ -1,7 +1,10 @@
 //! Finds the cluster to join, and decides which of its members stay.
 
+use std::time::Duration;
+
 use futures::future::join_all;
-use quorate_advice::{Call, Hint};
+use quorate_advice::text::short_id;
+use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_client::EtcdError;
@@ -10,6 +13,7 @@ use quorate_control::state::detect_members;
 use quorate_net::is_wildcard;
 use quorate_observe::member_address::Address;
 use quorate_observe::{ClusterId, MemberState, MemberView, Refusal, Standing};
+use tokio::time::timeout;
 
 use crate::access::{Access, cannot};
 use crate::addresses::known_to;
@@ -20,7 +24,11 @@ use crate::inventory::count_voters;
 use crate::member::MemberTarget;
 use crate::steps::member_list;
 
+/// How long a member may take to show that this host belongs to another cluster. A lost host is given up sooner.
+const OWN_CLUSTER_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// A cluster that has just confirmed its member list with a quorum.
+#[derive(Clone)]
 pub struct LiveCluster {
     pub id: ClusterId,
     pub endpoint: String,
@@ -80,6 +88,60 @@ pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluste
                 .then(" first."),
         )
     })
+}
+
+/// Rejects moving a host without data out of a working cluster, whose clients would then read from `named`. A host with
+/// data may be of an old majority that has returned after a recovery, and must be able to leave that.
+pub async fn reject_listed_elsewhere(
+    access: &Access,
+    member: &MemberSurvey,
+    selected: Option<&str>,
+    named: &LiveCluster,
+) -> Result<()> {
+    // A shared peer URL shows that `named` is this host's cluster, or replaces it.
+    let is_in_named = |url: &String| named.members.iter().any(|it| it.peer_urls.contains(url));
+    let has_data = member.facts().is_some() && !member.is_empty;
+    if has_data || known_to(member).iter().flat_map(|it| &it.peer_urls).any(is_in_named) {
+        return Ok(());
+    }
+    let urls = known_members(member);
+    let probes = urls.iter().map(|url| timeout(OWN_CLUSTER_TIMEOUT, glance_at(access, url)));
+    let own = MemberTarget::of(&member.setup);
+    for cluster in join_all(probes).await.into_iter().flatten().flatten() {
+        if cluster.members.iter().flat_map(|it| &it.peer_urls).any(is_in_named) {
+            continue;
+        }
+        let Some(listed) = cluster.members.iter().find(|it| own.shares_peer_url(&it.peer_urls))
+        else {
+            continue;
+        };
+        let rejoin = Call::new(["rejoin"]).with_each(Flag::Member, selected);
+        let remove = Call::new(["ctl", "member", "remove"]).with(&listed.id).with(Flag::Local);
+        return Err(RecoveryError::refused(
+            format!(
+                "{} is a member of cluster {} at {}, which has a quorum, and not of {} at {}",
+                own.name,
+                short_id(&cluster.id),
+                cluster.endpoint,
+                short_id(&named.id),
+                named.endpoint
+            ),
+            Hint::from("To rejoin this host's cluster, run ")
+                .code(rejoin.as_root())
+                .then(" without --endpoints or --profile. To move this host, first run ")
+                .code(remove.as_root().elsewhere())
+                .then(" on another host of its cluster."),
+        ));
+    }
+    Ok(())
+}
+
+/// Like [`find_cluster`], but does not wait for a member that is down or has no leader.
+async fn glance_at(access: &Access, url: &str) -> Option<LiveCluster> {
+    if !access.view(url).await.has_quorum() {
+        return None;
+    }
+    Box::pin(find_cluster(access, &[url.to_owned()])).await.ok()
 }
 
 /// Some releases let anyone list the members, but only root may change them.

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::time::Duration;
 
+use futures::future::join;
 use quorate_advice::text::short_id;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::format::manifest::MemberFacts;
@@ -16,7 +17,9 @@ use quorate_files::durable::create_private_dir;
 use quorate_net::is_loopback;
 use quorate_observe::Collector;
 
-use super::cluster::{LiveCluster, find_cluster, known_members, list_as_root, split_members};
+use super::cluster::{
+    LiveCluster, find_cluster, known_members, list_as_root, reject_listed_elsewhere, split_members,
+};
 use super::losses::count_lacking;
 use super::steps::Rejoin;
 use crate::access::{Access, cannot};
@@ -135,8 +138,16 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Next>
     ];
     findings.warnings = warnings(None, &survey);
     findings.n_voters = count_voters(&cluster.members);
-    let rejoin = Box::pin(plan(options, &access, &survey, cluster, &mut findings)).await?;
-    let rejoin = rejoin.map(|rejoin| (rejoin, access));
+    let guard = async {
+        if options.endpoints.is_empty() || options.leaves_cluster {
+            return Ok(());
+        }
+        reject_listed_elsewhere(&access, member, options.member.as_deref(), &cluster).await
+    };
+    let planning = plan(options, &access, &survey, cluster.clone(), &mut findings);
+    let (verdict, rejoin) = join(Box::pin(guard), Box::pin(planning)).await;
+    verdict?;
+    let rejoin = rejoin?.map(|rejoin| (rejoin, access));
     Ok(Next::Plan(Box::new(Prepared { rejoin, findings, _lock })))
 }
 
