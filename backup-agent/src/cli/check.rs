@@ -121,12 +121,22 @@ impl HealthFlags {
         })
     }
 
-    pub async fn assess(&self, connection: &Connection, place: &Place) -> Result<Assessment> {
+    /// Without a connection, only `--cluster-id` and the store choose the cluster.
+    pub async fn assess(
+        &self,
+        connection: Option<&Connection>,
+        place: &Place,
+    ) -> Result<Assessment> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let local = || local_agents_cluster().filter(|id| has_only_neighbours(&catalogue, id));
         let given = self.cluster_id.as_deref();
-        let named = NamedCluster::Judged.scope(given, None, &catalogue, connection).await;
+        let named = match connection {
+            Some(connection) => {
+                NamedCluster::Judged.scope(given, None, &catalogue, connection).await
+            }
+            None => self.cluster_id.clone(),
+        };
         let scope = named.or_else(local);
         let scope = scope.as_deref();
         let agent = match select_timeline(&catalogue, scope) {
@@ -145,7 +155,8 @@ impl HealthFlags {
 
     /// What `check` reports, or `None` if the store has no backup. Only invalid settings are an error.
     pub async fn verdict(&self, place: &Place) -> Result<Option<Checked>> {
-        let assessed = self.assess(&Connection::default(), place).await;
+        // The dashboard may be watching another cluster than this host's.
+        let assessed = self.assess(None, place).await;
         let assessed =
             assessed.and_then(|Assessment { health, warning, .. }| match health.taken_at {
                 Some(taken_at) => Ok(checked(&health, taken_at, warning)),
@@ -177,7 +188,7 @@ fn failed(error: &BackupError) -> Checked {
     Checked { problem: Some(error.to_string()), ..Checked::default() }
 }
 
-/// The cluster that the agent beside this process backs up, as in the chart's backup pod.
+/// The cluster that the agent beside this process backs up, as in the chart's backup pod. It is known while the cluster is down.
 fn local_agents_cluster() -> Option<String> {
     let file = std::fs::read(environment::var_os(Flag::StatusFile.variable())?).ok()?;
     let timeline = serde_json::from_slice::<StatusSummary>(&file).ok()?.timeline?;
@@ -187,7 +198,7 @@ fn local_agents_cluster() -> Option<String> {
 impl CheckCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let Context { ui, place, connection, .. } = context;
-        let assessed = self.flags.assess(connection, place).await;
+        let assessed = self.flags.assess(Some(connection), place).await;
         let Assessment { catalogue, health, warning, .. } =
             assessed.inspect_err(|error| print_failure(error, ui))?;
         let Some(taken_at) = health.taken_at else {

@@ -8,13 +8,17 @@ use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::pin::Pin;
 use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::policy::{Decision, RetentionPolicy};
-use quorate_backup::retention::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
+use quorate_backup::retention::prune::{
+    Locked, PrunePlan, Pruned, own_clusters, plan_prune, prune,
+};
 use quorate_backup::store::{PinsAcrossStores, Replica, replicas};
+use quorate_context::ui::table;
 use quorate_context::{Context, Output, Ui};
 use serde::Serialize;
 
 use super::flags::StoreFlags;
 use super::print;
+use super::scope::cluster_to_prune;
 
 #[derive(Args, Debug)]
 pub struct PruneCommand {
@@ -22,7 +26,7 @@ pub struct PruneCommand {
     store: StoreFlags,
     #[command(flatten)]
     retention: RetentionPolicy,
-    /// Prune only this cluster's backups (hex ID) [default: all clusters]
+    /// Prune only this cluster's backups (hex ID) [default: the named cluster or the service's, or else all]
     #[arg(long)]
     cluster_id: Option<String>,
     /// Show what would be kept or deleted and why, without deleting
@@ -48,6 +52,10 @@ impl PruneCommand {
         let ui = &context.ui;
         ui.survive_closed_stdout();
         let store = self.store.open().await?;
+        let own = match self.cluster_id {
+            Some(_) => None,
+            None => Box::pin(cluster_to_prune(store.as_ref(), &context.connection)).await?,
+        };
         let replicas = replicas(&store);
         let mut outcomes = Vec::new();
         for (index, replica) in replicas.iter().enumerate() {
@@ -56,7 +64,7 @@ impl PruneCommand {
                 ui.print(name);
             }
             let pins = PinsAcrossStores::default().of_others(&replicas, index).await?;
-            outcomes.push(self.prune_replica(replica, pins, name, ui).await?);
+            outcomes.push(self.prune_replica(replica, own.as_deref(), pins, name, ui).await?);
         }
         match (ui.format(), outcomes.as_slice()) {
             (Output::Json, [only]) => ui.json(only),
@@ -69,6 +77,7 @@ impl PruneCommand {
     async fn prune_replica(
         &self,
         replica: &Replica,
+        own_cluster: Option<&str>,
         other_pins: Vec<(BackupId, Pin)>,
         name: Option<String>,
         ui: &Ui,
@@ -80,10 +89,25 @@ impl PruneCommand {
         }
         catalogue.add_pins(other_pins);
         let rules = replica.retention(&self.retention);
-        let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());
-        let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_selected)?;
+        let now = Timestamp::now();
+        let plan = match own_cluster {
+            Some(cluster) => {
+                let timeline = catalogue.current_timeline(cluster);
+                if timeline.is_none() && !catalogue.is_empty() {
+                    tracing::warn!(
+                        "the store has no backups of cluster {cluster}. --cluster-id selects another"
+                    );
+                }
+                let is_ours = own_clusters(&catalogue, timeline.unwrap_or(cluster));
+                plan_prune(&catalogue, &rules, now, is_ours)?
+            }
+            None => {
+                let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());
+                plan_prune(&catalogue, &rules, now, is_selected)?
+            }
+        };
         if !ui.is_json() {
-            print_plan(ui, &plan);
+            print_plan(ui, &plan, &catalogue);
         }
         let done = if self.dry_run {
             None
@@ -133,14 +157,25 @@ fn deletion_warning(n_backups: usize, n_deltas: usize) -> Option<String> {
     Some(format!("This permanently deletes {what}."))
 }
 
-fn print_plan(ui: &Ui, plan: &PrunePlan) {
+fn print_plan(ui: &Ui, plan: &PrunePlan, catalogue: &Catalogue) {
+    let is_shared = catalogue.current_timelines().len() > 1;
     let row = |decision: &Decision| {
         let reasons: Vec<_> = decision.reasons.iter().map(ToString::to_string).collect();
         let action = if decision.keep { "keep" } else { "delete" };
-        [action.to_owned(), decision.id.clone(), print::time(decision.taken_at), reasons.join(", ")]
+        let mut row = vec![action.to_owned(), decision.id.clone(), print::time(decision.taken_at)];
+        if is_shared {
+            row.push(decision.cluster_id.clone());
+        }
+        row.push(reasons.join(", "));
+        row
     };
     let rows: Vec<_> = plan.decisions.iter().map(row).collect();
-    ui.table(["", "ID", "TAKEN", "REASON"], &rows);
+    let mut header = vec!["", "ID", "TAKEN"];
+    if is_shared {
+        header.push("CLUSTER");
+    }
+    header.push("REASON");
+    ui.write(table(&header, &rows));
     if !plan.deltas.is_empty() {
         ui.print(format!(
             "delete  {} objects with changes older than --keep-deltas",

@@ -1,13 +1,17 @@
-//! Whose backups a command reads: those of `--cluster-id`, or else those of the cluster that the user has named.
+//! Whose backups a command reads: those of `--cluster-id`, or else those of the cluster that the user has named. In a
+//! store that several clusters share, this host's cluster counts as named.
 
+use quorate_advice::Hint;
 use quorate_backup::catalogue::succession::{
     has_only_neighbours, live_clusters, may_have_come_back_empty, relatives,
 };
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
+use quorate_backup::error::{BackupError, Result, list_backups};
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::timeline_name::cluster_of;
+use quorate_backup::store::SnapshotStore;
 use quorate_cluster::connection::includes;
-use quorate_context::connection::{Connection, DEFAULT_ENDPOINT};
+use quorate_context::connection::{Connection, DEFAULT_ENDPOINT, Intent};
 
 /// What a named cluster means to a command that reads a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,16 +45,15 @@ impl NamedCluster {
         if live.iter().all(|timeline| is_imported(timeline)) {
             return None;
         }
-        let named = Box::pin(connection.named()).await?;
-        let has_its_address = |timeline: &str| {
-            let members = catalogue.newest_of(timeline).into_iter().flat_map(|it| &it.members);
-            let mut urls = Vec::from_iter(members.flat_map(|member| member.client_urls.clone()));
-            if live.len() > 1 {
-                // Every host has the default endpoint, so it cannot tell clusters apart.
-                urls.retain(|url| !includes(std::slice::from_ref(url), DEFAULT_ENDPOINT));
-            }
-            named.is_at(&urls)
+        let named = Box::pin(connection.named()).await;
+        let is_implied = named.is_none();
+        let named = match named {
+            Some(named) => named,
+            None if live.len() > 1 => Box::pin(connection.implied()).await?,
+            None => return None,
         };
+        let urls_of = if live.len() > 1 { distinctive_urls } else { client_urls };
+        let has_its_address = |timeline: &str| named.is_at(&urls_of(catalogue, timeline));
         if let [only] = live[..]
             && (connection.service_in_use().is_some()
                 || (self != Self::Judged && has_its_address(only)))
@@ -79,8 +82,13 @@ impl NamedCluster {
         // It may have come back without its data, and then the operator has to choose.
         let shares_an_address = !has_only_neighbours(catalogue, cluster)
             || live.iter().any(|it| cluster_of(it) != cluster && has_its_address(it));
-        let may_be_empty = self == Self::Preferred && may_have_come_back_empty(catalogue, cluster);
-        if shares_an_address || may_be_empty { None } else { Some(cluster.to_owned()) }
+        let may_be_empty =
+            (self == Self::Preferred || is_implied) && may_have_come_back_empty(catalogue, cluster);
+        // After a rehearsal or a split, this host may be on the wrong side.
+        let family = relatives(catalogue, cluster);
+        let has_rival =
+            is_implied && live.iter().filter(|it| family.contains(cluster_of(it))).count() > 1;
+        if shares_an_address || may_be_empty || has_rival { None } else { Some(cluster.to_owned()) }
     }
 
     /// `id` is `None` if the cluster at `endpoints` is down, which is when the store is needed most.
@@ -94,4 +102,46 @@ impl NamedCluster {
         );
         if self == Self::Preferred { None } else { Some(id) }
     }
+}
+
+/// The ID of the cluster whose agent `prune` stands in for. `None` means every cluster: none is named, and the retention rules are
+/// not the service's.
+///
+/// Unlike a command that reads, it never takes a relative for the cluster, or the only one in the store.
+pub async fn cluster_to_prune(
+    store: &dyn SnapshotStore,
+    connection: &Connection,
+) -> Result<Option<String>> {
+    if !connection.is_named() && connection.service_in_use().is_none() {
+        return Ok(None);
+    }
+    let refusal = |cause: String| {
+        let hint = Hint::from("Add --cluster-id. To see the clusters in the store, run ")
+            .code(list_backups())
+            .then(".");
+        BackupError::refused(format!("cannot tell whose backups to prune: {cause}"), hint)
+    };
+    let chosen = connection.choose(Intent::Use).await.map_err(|it| refusal(it.to_string()))?;
+    if let Ok(id) = chosen.cluster_id().await {
+        return Ok(Some(format!("{id:x}")));
+    }
+    let catalogue = Catalogue::read(store).await?;
+    let mut own = live_clusters(&catalogue);
+    own.retain(|timeline| chosen.is_at(&distinctive_urls(&catalogue, timeline)));
+    match own[..] {
+        [only] => Ok(Some(cluster_of(only).to_owned())),
+        _ => Err(refusal(format!("{} does not respond", chosen.describe()))),
+    }
+}
+
+fn client_urls(catalogue: &Catalogue, timeline: &str) -> Vec<String> {
+    let members = catalogue.newest_of(timeline).into_iter().flat_map(|it| &it.members);
+    members.flat_map(|member| member.client_urls.clone()).collect()
+}
+
+/// Every host has the default endpoint, so it cannot tell clusters apart.
+fn distinctive_urls(catalogue: &Catalogue, timeline: &str) -> Vec<String> {
+    let mut urls = client_urls(catalogue, timeline);
+    urls.retain(|url| !includes(std::slice::from_ref(url), DEFAULT_ENDPOINT));
+    urls
 }

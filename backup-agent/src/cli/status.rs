@@ -3,12 +3,13 @@
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_advice::text::{ago, short_duration};
+use quorate_advice::text::{ago, short_duration, short_id};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
 use quorate_backup::error::Result;
 use quorate_backup::format::encryption::{Keys, describe_recipients};
-use quorate_backup::format::timeline_name::selector;
+use quorate_backup::format::manifest::Manifest;
+use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::health::{NeededKey, Offer, StoreSummary};
 use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::TwoClusters;
@@ -32,6 +33,9 @@ struct Report {
     two_clusters: Option<TwoClusters>,
     store: String,
     timeline: Option<String>,
+    /// Whose backups were judged, for a person.
+    #[serde(skip)]
+    cluster: String,
     last_backup: Option<LastBackup>,
     #[serde(flatten)]
     offer: Offer,
@@ -94,10 +98,11 @@ impl StatusCommand {
 
     async fn fill(&self, report: &mut Report, context: &Context) -> Result<()> {
         let Assessment { catalogue, health, offer, agent, warning } =
-            self.flags.assess(&context.connection, &context.place).await?;
+            self.flags.assess(Some(&context.connection), &context.place).await?;
         let (newest, timeline) = (&health.newest, health.newest.cluster_id.as_str());
         report.problems = health.problems.iter().map(|(_, problem)| problem.to_string()).collect();
         report.timeline = Some(selector(timeline));
+        report.cluster = cluster_text(newest);
         report.last_backup = Some(LastBackup {
             id: newest.id.to_string(),
             at: health.taken_at,
@@ -116,6 +121,14 @@ impl StatusCommand {
         report.drill_fails.clone_from(&health.notes.drill_fails);
         health.into_result()
     }
+}
+
+fn cluster_text(backup: &Manifest) -> String {
+    let id = short_id(cluster_of(&backup.cluster_id));
+    let mut names = Vec::from_iter(backup.members.iter().map(|member| member.name.as_str()));
+    names.retain(|name| !name.is_empty());
+    names.sort_unstable();
+    if names.is_empty() { id } else { format!("{id} ({})", names.join(", ")) }
 }
 
 fn key_text(key: &NeededKey, is_newest: bool) -> String {
@@ -158,6 +171,7 @@ impl Report {
         };
         let size = print::bytes(backup.size_bytes);
         let omitted = if backup.lacks_v2_keys { ", without v2 keys" } else { "" };
+        row("Cluster", &self.cluster);
         row("Last backup", &format!("{when}, {size}, revision {}{omitted}", backup.revision));
         row("Can restore to", &self.restorable_text(now));
         if let Some(Earlier { timeline, since, until }) = &self.earlier {

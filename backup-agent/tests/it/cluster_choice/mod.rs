@@ -2,5 +2,6 @@
 
 mod flags;
 mod refusals;
+mod shared_store;
 mod site;
 mod table;

@@ -231,7 +231,7 @@ impl Site {
         fs::write(path, content).expect("written");
     }
 
-    fn store(&self) -> String {
+    pub fn store(&self) -> String {
         format!("file://{}", self.path("store").display())
     }
 

@@ -353,7 +353,7 @@ impl From<Finding> for BackupError {
     }
 }
 
-pub(crate) fn list_backups() -> Call {
+pub fn list_backups() -> Call {
     Call::new(["backup", "list"]).with_store()
 }
 

@@ -105,6 +105,16 @@ impl Connection {
         self.resolve_named().await.ok()
     }
 
+    /// The service's cluster or this host's, for a command that otherwise only reads a store. `None` if the user has named a
+    /// cluster, or if this host has none that can be trusted.
+    pub async fn implied(&self) -> Option<Chosen> {
+        if self.sources.origin() != Origin::Host {
+            return None;
+        }
+        let chosen = self.choose_now(Intent::Watch).await.ok()?;
+        if chosen.target.is_missing || chosen.target.is_doubtful { None } else { Some(chosen) }
+    }
+
     /// False if flags replace the profile's endpoints, unless they are shown to lead to the same cluster.
     pub async fn is_cluster_of_profile(&self) -> bool {
         let Some(profile) = &self.sources.profile else { return false };
