@@ -107,6 +107,17 @@ fn this_hosts_cluster_is_no_default_if_it_may_have_come_back_empty() {
 }
 
 #[test]
+fn this_hosts_cluster_is_no_default_beside_a_live_relative() {
+    let mut site = Site::new(&[(Member, Wanted)]).with_own_store();
+    // Both get the same history, so the store takes the second for a restore of the first.
+    site.replace_wanted();
+    site.replace_other();
+    share(&site);
+    site.run("backup check").fails_with(7, AMBIGUOUS);
+    site.run("backup check --local").ok();
+}
+
+#[test]
 fn status_says_whose_backups_it_has_judged() {
     let site = Site::new(&[(Member, Wanted)]).with_own_store();
     back_up(&site, &site.other);

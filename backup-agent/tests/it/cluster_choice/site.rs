@@ -215,6 +215,11 @@ impl Site {
         self.wanted = Cluster::start(self.data.path(), "charlie", self.wanted.url());
     }
 
+    pub fn replace_other(&mut self) {
+        self.other.member.kill();
+        self.other = Cluster::start(self.data.path(), "delta", self.other.url());
+    }
+
     /// Names the store, so that the service's settings do not apply.
     pub fn with_own_store(mut self) -> Self {
         self.variables.push(("QUORATE_BACKUP_STORE", self.store()));
