@@ -2,7 +2,7 @@
 
 use super::divergence::damage_m3;
 use super::doctor::{doctor_until, doctor_with_tls, entry, fill, filled, has_finding, scans};
-use crate::lab::{Lab, ctl_ok};
+use crate::lab::{Lab, ctl_ok, wait_until_caught_up};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::audit::{AuditOptions, Auditor, Comparison};
@@ -81,6 +81,13 @@ fn check_until(endpoint: &str, fits: impl Fn(i32, &str) -> bool) {
 async fn check_finds_different_data_in_a_large_quorate_cluster() {
     // Quorate would detect damage to its own files, so the members are migrated with the difference.
     let (mut lab, client) = filled(&reference(Version::V3_7_4, "etcd"), 8 << 20).await;
+    // The migration compares the last 1,000 revisions with the WAL, and would reject a difference among them.
+    let kv = client.kv();
+    for _ in 0..11 {
+        let put = pb::PutRequest { key: "later".into(), ..Default::default() };
+        futures::future::try_join_all((0..100).map(|_| kv.put(put.clone()))).await.unwrap();
+    }
+    wait_until_caught_up(&lab.cluster.client_urls());
     damage_m3(&mut lab);
     lab.cluster.kill(&[0, 1, 2]);
     for member in &mut lab.cluster.members {
