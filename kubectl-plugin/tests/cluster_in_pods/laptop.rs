@@ -21,7 +21,6 @@ fn a_deleted_namespace_comes_back_with_one_command() -> Result<()> {
     let laptop = node.namespace("laptop")?;
     let shop = node.namespace("shop")?;
     shop.apply(include_str!("../manifests/shop.yaml"))?;
-    wait_for("the static pod", || laptop.kubectl("get pod etcd-node1 --namespace kube-system"))?;
     set_up(&laptop).inspect_err(|_| laptop.print_state())?;
     expect(&laptop, "kubectl quorate backup status", 0, "passed")?;
     expect(&laptop, "kubectl quorate doctor -v", 0, "the last backup is")?;
@@ -82,10 +81,7 @@ fn a_failed_setup_says_what_is_left_and_asks_again() -> Result<()> {
     let node = Node::start(&[])?;
     let endpoint = node.s3_endpoint();
     let laptop = node.namespace("laptop")?;
-    wait_for("the static pod", || laptop.kubectl("get pod etcd-node1 --namespace kube-system"))?;
-    wait_for("the API server's pod", || {
-        laptop.kubectl("label pod kube-apiserver-node1 component- --namespace kube-system")
-    })?;
+    laptop.kubectl("label pod kube-apiserver-node1 component- --namespace kube-system")?;
     let setup = format!(
         "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret kubectl quorate backup setup --image {} \
          --s3-endpoint {endpoint} --store s3://mistyped/prod --s3-region us-east-1 --delta-every off \
@@ -120,7 +116,6 @@ fn every_tool_knows_the_daemon_set() -> Result<()> {
     let node = Node::start(&[])?;
     let s3 = node.lab.start_s3()?;
     let laptop = node.namespace("laptop")?;
-    wait_for("the static pod", || laptop.kubectl("get pod etcd-node1 --namespace kube-system"))?;
     expect(&laptop, "kubectl quorate backup status", 1, "static/etcd backup setup")?;
     let identity = Identity::generate();
     fs::write(laptop.dir.join("age.key"), identity.to_string().expose_secret())?;

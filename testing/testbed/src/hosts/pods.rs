@@ -29,6 +29,14 @@ impl Lab {
         let label =
             format!("kubectl label node {} node-role.kubernetes.io/control-plane=", node.name);
         wait_for("the node to register", || node.run(&label))?;
+        // The kubelet reports its static pods and the pod network only some time after it has registered.
+        let name = &node.name;
+        let settled = format!(
+            "kubectl get pods --namespace kube-system etcd-{name} kube-apiserver-{name}
+             taints=$(kubectl get node {name} --output 'jsonpath={{.spec.taints}}')
+             echo \"$taints\"; test -z \"$taints\""
+        );
+        wait_for("a node that accepts pods", || node.run(&settled))?;
         Ok(lab)
     }
 
