@@ -1,6 +1,6 @@
 //! Runs the user's `kubectl`, so that every kubeconfig and login method works as it does there.
 
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal, Write};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
@@ -74,13 +74,29 @@ impl Kubectl {
         parse(&stored.map_err(|error| error.context(format!("cannot {verb} {name}")))?)
     }
 
+    /// Deletes the objects that exist, and waits until they are gone. Each name is `KIND/NAME`.
+    pub async fn delete(&self, names: &[String]) -> Result<()> {
+        let mut command = self.delete_command(names).map_err(cannot_run)?;
+        stdout(command.output().await.map_err(cannot_run)?).map(drop)
+    }
+
+    /// A kuberc can make `kubectl delete` ask first, so the command gets the answer. Older releases of kubectl reject
+    /// `--interactive=false`, and `KUBERC=off` would also lift the user's restrictions on credential plugins.
+    fn delete_command(&self, names: &[String]) -> io::Result<Command> {
+        let (answer, mut writer) = io::pipe()?;
+        writer.write_all(b"y\n")?;
+        let mut command = self.command(&["delete", "--ignore-not-found"]);
+        command.args(names).stdin(answer);
+        Ok(command)
+    }
+
     /// Like [`Kubectl::get`], but a credential plugin can show a prompt and read the terminal.
     pub async fn get_with_login(&self, args: &[&str]) -> Result<Value> {
         if !self.ui.is_stderr_terminal() {
             return self.get(args).await;
         }
         let mut command = self.command(&[&["get", "--output=json"], args].concat());
-        if std::io::stdin().is_terminal() {
+        if io::stdin().is_terminal() {
             command.stdin(Stdio::inherit());
         }
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -115,10 +131,15 @@ pub struct Temporary<'a> {
 
 impl Drop for Temporary<'_> {
     fn drop(&mut self) {
-        let options = ["--wait=false", "--ignore-not-found", "--request-timeout=10s"];
-        let mut delete = self.kubectl.command(&["delete"]).into_std();
-        // kubectl reports a failure itself.
-        drop(delete.args(&self.names).args(options).stdout(Stdio::null()).status());
+        let options = ["--wait=false", "--request-timeout=10s"];
+        let deleted = self
+            .kubectl
+            .delete_command(&self.names)
+            .and_then(|command| command.into_std().args(options).stdout(Stdio::null()).status());
+        // Once it has started, kubectl reports a failure itself.
+        if let Err(error) = deleted {
+            self.kubectl.ui.warn(format!("cannot delete {}: {error}", self.names.join(" and ")));
+        }
     }
 }
 
@@ -145,7 +166,7 @@ fn parse(output: &[u8]) -> Result<Value> {
         .map_err(|error| Error::failed(format!("kubectl printed invalid JSON: {error}")))
 }
 
-pub fn cannot_run(error: std::io::Error) -> Error {
+pub fn cannot_run(error: io::Error) -> Error {
     Error::failed(format!("cannot run kubectl: {error}")).hint("kubectl must be in PATH")
 }
 

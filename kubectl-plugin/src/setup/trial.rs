@@ -47,7 +47,7 @@ pub async fn run(
 ) -> Result<()> {
     let ui = &kubectl.ui;
     let names = vec![format!("pod/{TRIAL}"), format!("secret/{TRIAL}")];
-    kubectl.output(&["delete", "--ignore-not-found", &names[0], &names[1]]).await?;
+    kubectl.delete(&names).await?;
     let _temporary = Temporary { kubectl, names };
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": TRIAL}, "data": manifests.secret["data"]});
     kubectl.send("create", &secret).await?;

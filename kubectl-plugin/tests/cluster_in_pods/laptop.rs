@@ -12,6 +12,11 @@ use crate::plugin::{expect, shell};
 use crate::{Namespace, Node, Server};
 
 const OBJECTS: &str = "get deployments,replicasets,services,pvc,secrets --output=custom-columns=KIND:.kind,UID:.metadata.uid,IP:.spec.clusterIP,DATA:.data";
+/// As Kubernetes' manual recommends.
+const CAUTIOUS_KUBERC: &str = r#"apiVersion: kubectl.config.k8s.io/v1beta1
+kind: Preference
+defaults: [{command: delete, options: [{name: interactive, default: "true"}]}]
+"#;
 
 #[test]
 #[ignore = "long"]
@@ -68,6 +73,10 @@ fn set_up(laptop: &Namespace<'_>) -> Result<()> {
     for wanted in ["HTTP 403", "A rebuild also needs", "a test restore passed", "are scheduled"] {
         ensure!(screen.contains(wanted), "no {wanted:?} in {screen}");
     }
+    wait_for_the_trials_end(laptop)
+}
+
+fn wait_for_the_trials_end(laptop: &Namespace<'_>) -> Result<()> {
     wait_for("the trial's end", || {
         let left = laptop.kubectl("get pods,secrets --namespace kube-system")?;
         ensure!(!left.contains("-setup"), "{left}");
@@ -82,6 +91,11 @@ fn a_failed_setup_says_what_is_left_and_asks_again() -> Result<()> {
     let endpoint = node.s3_endpoint();
     let laptop = node.namespace("laptop")?;
     laptop.kubectl("label pod kube-apiserver-node1 component- --namespace kube-system")?;
+    // Each round must remove its pod and its Secret, although `kubectl delete` asks first.
+    fs::create_dir_all(laptop.dir.join(".kube"))?;
+    fs::write(laptop.dir.join(".kube/kuberc"), CAUTIOUS_KUBERC)?;
+    laptop.kubectl("create configmap probe")?;
+    expect(&laptop, "kubectl delete configmap probe", 0, "deletion is cancelled")?;
     let setup = format!(
         "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret kubectl quorate backup setup --image {} \
          --s3-endpoint {endpoint} --store s3://mistyped/prod --s3-region us-east-1 --delta-every off \
@@ -107,7 +121,7 @@ fn a_failed_setup_says_what_is_left_and_asks_again() -> Result<()> {
     ] {
         remaining = remaining.split_once(wanted).with_context(|| format!("no {wanted:?}"))?.1;
     }
-    Ok(())
+    wait_for_the_trials_end(&laptop)
 }
 
 #[test]
