@@ -92,6 +92,10 @@ impl Pod {
         self.json["status"]["podIP"].as_str()
     }
 
+    pub fn node(&self) -> &str {
+        text(&self.json["spec"]["nodeName"])
+    }
+
     pub fn hostname(&self) -> &str {
         let spec = &self.json["spec"];
         let field = if spec["hostNetwork"] == true { "nodeName" } else { "hostname" };

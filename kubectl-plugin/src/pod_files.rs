@@ -130,7 +130,7 @@ async fn from_node(
     paths: &[String],
     image: &str,
 ) -> Result<Vec<String>> {
-    let node = text(&member.json["spec"]["nodeName"]);
+    let node = member.node();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!("kubectl-quorate-{:x}", now.subsec_nanos() ^ std::process::id());
     kubectl.ui.note(format!(

@@ -6,12 +6,14 @@ use std::process::Stdio;
 use quorate_advice::{Flag, Place};
 use quorate_context::{Error, Result, Ui};
 use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
+use serde_json::Value;
 
 use super::manifests::{Manifests, NAME};
 use super::trial::{self, Traces};
 use crate::arguments::Arguments;
 use crate::discovery::{Cluster, no_agent};
-use crate::kubectl::{Kubectl, is_forbidden};
+use crate::kubectl::{Kubectl, is_forbidden, items};
+use crate::pod::Pod;
 use crate::process::{self, cannot_run};
 
 /// As the agent reports a declined plan.
@@ -138,8 +140,34 @@ async fn install(kubectl: &Kubectl, manifests: &mut Manifests, cluster: &Cluster
             .context("the DaemonSet is applied, but not all of its pods are ready")
             .hint(format!("`{pods}` shows why"))
     })?;
-    kubectl.ui.print("  ✓ the agent runs on every control plane node");
+    report_agents(kubectl, cluster).await
+}
+
+/// A rollout also succeeds if a taint or a missing label keeps the DaemonSet off a member's node.
+async fn report_agents(kubectl: &Kubectl, cluster: &Cluster) -> Result<()> {
+    let pods = kubectl.get(&["pods"]).await.map_err(|error| {
+        error.context("the DaemonSet is applied, but its pods cannot be listed")
+    })?;
+    let lacking = nodes_without_agent(cluster, &pods);
+    let n_members = cluster.pods.len();
+    let n_covered = n_members - lacking.len();
+    kubectl.ui.print(format!("  ✓ the agent runs beside {n_covered} of {n_members} members"));
+    if !lacking.is_empty() {
+        let edit = cluster.workload(kubectl).kubectl(&format!("edit daemonset/{NAME}"));
+        kubectl.ui.warn(format!("no agent runs on {}", lacking.join(", ")));
+        kubectl.ui.hint(format!(
+            "make the DaemonSet's tolerations and nodeSelector match each member's node: `{edit}`"
+        ));
+    }
     Ok(())
+}
+
+fn nodes_without_agent<'a>(cluster: &'a Cluster, pods: &Value) -> Vec<&'a str> {
+    let has_agent = |member: &Pod| {
+        let mut agents = items(&pods["items"]).filter_map(|pod| Pod::backup_agent(pod, member));
+        agents.any(|agent| agent.is_reachable() && agent.node() == member.node())
+    };
+    cluster.pods.iter().filter(|member| !has_agent(member)).map(Pod::node).collect()
 }
 
 async fn ask(ui: &Ui, question: &str, default: &str) -> Result<String> {
@@ -165,4 +193,35 @@ async fn read_answer(ui: &Ui, prompt: &str) -> Result<String> {
     std::thread::spawn(move || sender.send(terminal.read_line(&prompt)));
     let Ok(Some(line)) = receiver.await else { return Err(Error::failed("cancelled")) };
     Ok(quorate_input::tidy(&line).value.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::discovery::clusters;
+
+    #[test]
+    fn a_members_node_without_a_running_agent_is_named() {
+        let member = |node: &str| {
+            let labels = json!({"component": "etcd"});
+            let owners = json!([{"kind": "Node", "name": node, "controller": true}]);
+            json!({
+                "metadata": {"name": format!("etcd-{node}"), "namespace": "kube-system", "labels": labels, "ownerReferences": owners},
+                "spec": {"nodeName": node, "containers": [{"name": "etcd", "command": ["etcd"]}]},
+            })
+        };
+        let agent = |node: &str, state: &str| {
+            json!({
+                "metadata": {"namespace": "kube-system", "labels": {"app.kubernetes.io/name": NAME}},
+                "spec": {"nodeName": node, "containers": [{"name": "agent"}]},
+                "status": {"containerStatuses": [{"name": "agent", "state": {state: {}}}]},
+            })
+        };
+        let members = ["cp1", "cp2", "cp3"].map(member);
+        let agents = [agent("cp1", "running"), agent("cp2", "waiting"), agent("cp4", "running")];
+        let pods = json!({"items": ([members, agents].concat())});
+        assert_eq!(nodes_without_agent(&clusters(&pods)[0], &pods), ["cp2", "cp3"]);
+    }
 }

@@ -20,6 +20,16 @@ const START_WAIT: Duration = Duration::from_secs(300);
 /// Longer than a backup, its check and a drill may take.
 const LIFETIME_SECONDS: u32 = 3 * 3600;
 const OWN_IMAGE: &str = "name this release's quorate-tools image with --image";
+/// Kubernetes adds a toleration for each of these `node.kubernetes.io` taints to a DaemonSet's pods that use the host's network.
+const DAEMON_SET_TOLERATIONS: [(&str, &str); 7] = [
+    ("not-ready", "NoExecute"),
+    ("unreachable", "NoExecute"),
+    ("disk-pressure", "NoSchedule"),
+    ("memory-pressure", "NoSchedule"),
+    ("pid-pressure", "NoSchedule"),
+    ("unschedulable", "NoSchedule"),
+    ("network-unavailable", "NoSchedule"),
+];
 
 /// What earlier trials have left behind.
 #[derive(Clone, Copy)]
@@ -97,6 +107,10 @@ fn pod(daemon_set: &Value) -> Value {
     spec["restartPolicy"] = "Never".into();
     spec["terminationGracePeriodSeconds"] = 1.into();
     spec["activeDeadlineSeconds"] = LIFETIME_SECONDS.into();
+    let added = DAEMON_SET_TOLERATIONS.map(|(taint, effect)| {
+        json!({"key": format!("node.kubernetes.io/{taint}"), "operator": "Exists", "effect": effect})
+    });
+    spec["tolerations"] = items(&spec["tolerations"]).cloned().chain(added).collect();
     for volume in spec["volumes"].as_array_mut().into_iter().flatten() {
         if volume.pointer("/secret/secretName").is_some_and(|name| name == NAME) {
             volume["secret"]["secretName"] = TRIAL.into();

@@ -149,7 +149,10 @@ fn every_tool_knows_the_daemon_set() -> Result<()> {
     ensure!(manifest.contains("kind: DaemonSet") && !manifest.contains("the-id"), "{manifest}");
     fs::write(laptop.dir.join("agent.yaml"), manifest)?;
     laptop.kubectl("apply --dry-run=server --filename agent.yaml")?;
-    expect(&laptop, &setup("id", &format!("{first} --yes")), 0, "are scheduled")?;
+    // A DaemonSet's pods run on a cordoned node, so the trial must too.
+    laptop.kubectl("cordon node1")?;
+    expect(&laptop, &setup("id", &format!("{first} --yes")), 0, "runs beside 1 of 1 members")?;
+    laptop.kubectl("uncordon node1")?;
 
     // The private key stays on the laptop.
     expect(&laptop, "! kubectl quorate backup verify latest", 0, "--identity-file")?;
