@@ -22,9 +22,11 @@ enum Source {
     Profile,
     /// A named profile whose endpoint is in a `services` section.
     Services,
+    /// A profile whose endpoint is nested under `s3`, as OVH and Scaleway document it.
+    Nested,
 }
 
-const SOURCES: [Source; 7] = [
+const SOURCES: [Source; 8] = [
     Source::Flags,
     Source::Url,
     Source::Saved,
@@ -32,6 +34,7 @@ const SOURCES: [Source; 7] = [
     Source::Variables,
     Source::Profile,
     Source::Services,
+    Source::Nested,
 ];
 
 #[derive(Clone)]
@@ -107,6 +110,12 @@ impl Laptop {
                 self.write(".aws/config", &format!("[profile work]\nservices = own\n{services}"));
                 self.write(".aws/credentials", &format!("[work]\n{keys}"));
                 (agent.with_variable("AWS_PROFILE", "work"), "AWS profile work")
+            }
+            Source::Nested => {
+                let s3 = format!("s3 =\n  endpoint_url = {endpoint}\n  signature_version = s3v4\n");
+                self.write(".aws/config", &format!("[default]\n{s3}"));
+                self.write(".aws/credentials", &format!("[default]\n{keys}"));
+                (agent, "AWS profile default")
             }
         }
     }

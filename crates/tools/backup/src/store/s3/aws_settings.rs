@@ -96,7 +96,13 @@ impl AwsSettings {
         let ignores_endpoints = variable(environment, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")
             .or_else(|| get("ignore_configured_endpoint_urls"))
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        let url = of_service.or_else(|| get("endpoint_url")).filter(|_| !ignores_endpoints);
+        // Several providers document this form, which a plugin of the AWS CLI reads.
+        let of_plugin = ["s3", "s3api"].iter().find_map(|it| nested(profile, it, "endpoint_url"));
+        let url = if ignores_endpoints {
+            None
+        } else {
+            of_service.or(of_plugin).or_else(|| get("endpoint_url"))
+        };
         let origin = KeyOrigin::Profile(profile.name().to_owned());
         let has_indirect_credentials = INDIRECT_CREDENTIALS.iter().any(|name| get(name).is_some());
         let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
@@ -105,7 +111,7 @@ impl AwsSettings {
         Self {
             endpoint: url.map(|url| Endpoint { url, source }),
             region: get("region"),
-            path_style: profile.get("s3").and_then(path_style),
+            path_style: path_style(profile),
             ca_bundle: get("ca_bundle").map(|path| expand_home(environment, &path)),
             keys,
             has_indirect_credentials,
@@ -163,11 +169,15 @@ fn service_endpoint(all: &ProfileSet, section: &str) -> Option<String> {
     clean(all.other_sections().get(&key)?)
 }
 
-/// `nested` holds the indented lines under a profile's `s3 =`.
-fn path_style(nested: &str) -> Option<bool> {
-    let mut settings = nested.lines().filter_map(|line| line.split_once('='));
-    let (_, style) = settings.rfind(|(name, _)| name.trim() == "addressing_style")?;
-    match tidy(style).value.to_lowercase().as_str() {
+/// A setting among the indented lines under a profile's `SERVICE =`.
+fn nested(profile: &Profile, service: &str, setting: &str) -> Option<String> {
+    let mut settings = profile.get(service)?.lines().filter_map(|line| line.split_once('='));
+    let (_, value) = settings.rfind(|(name, _)| name.trim() == setting)?;
+    clean(value)
+}
+
+fn path_style(profile: &Profile) -> Option<bool> {
+    match nested(profile, "s3", "addressing_style")?.to_lowercase().as_str() {
         "path" => Some(true),
         "virtual" => Some(false),
         _ => None,
