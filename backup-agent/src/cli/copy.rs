@@ -7,12 +7,13 @@ use clap::Args;
 use quorate_backup::backup::copy_backup;
 use quorate_backup::catalogue::quarantine::quarantine_delta;
 use quorate_backup::catalogue::{BackupSelector, Catalogue, read_delta};
+use quorate_backup::cluster_policy::{Origin, Policy};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::delta::DeltaName;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::pin::Pin;
-use quorate_backup::format::timeline_name::in_scope;
+use quorate_backup::format::timeline_name::{cluster_of, in_scope};
 use quorate_backup::resolve::find_backup;
 use quorate_backup::store::{SnapshotStore, replicas};
 use quorate_backup::system::spool::Spool;
@@ -48,7 +49,8 @@ impl CopyCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();
-        let replicas = replicas(&self.store.open().await?);
+        let all = self.store.open().await?;
+        let replicas = replicas(&all);
         if replicas.len() < 2 {
             return Err(BackupError::configuration(
                 "copy needs at least two stores",
@@ -66,6 +68,7 @@ impl CopyCommand {
         }
         let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
+        let mut is_in_sync = true;
         for (from_catalogue, from) in &catalogues {
             for backup in &self.requested(from_catalogue)? {
                 for (to_catalogue, to) in &catalogues {
@@ -78,7 +81,8 @@ impl CopyCommand {
                         || copied.iter().any(|copy: &CopiedBackup| {
                             copy.id == backup.id && copy.to == to.describe()
                         });
-                    if is_present {
+                    is_in_sync &= is_present;
+                    if is_present || !admits(to.as_ref(), to_catalogue, backup).await? {
                         continue;
                     }
                     copy_backup(backup, from.as_ref(), to.as_ref(), spool.path()).await?;
@@ -90,25 +94,33 @@ impl CopyCommand {
                 }
             }
         }
-        let mut n_deltas = 0;
-        if !matches!(self.id, Some(BackupSelector::Id(_))) {
-            for (from_catalogue, from) in &catalogues {
-                for (to_catalogue, to) in &catalogues {
-                    n_deltas += self.copy_deltas(from_catalogue, from, to_catalogue, to).await?;
-                }
-            }
-        }
+        let n_deltas = self.copy_all_deltas(&catalogues).await?;
+        self.copy_policies(all.as_ref()).await?;
         match ui.format() {
             Output::Json => ui.json(&copied),
             Output::Table if n_deltas > 0 => {
                 ui.print(format!("{n_deltas} objects with recorded changes copied"));
             }
-            Output::Table if copied.is_empty() => {
-                ui.print("nothing to copy: all stores are in sync")
-            }
+            Output::Table if is_in_sync => ui.print("nothing to copy: all stores are in sync"),
             Output::Table => {}
         }
         Ok(())
+    }
+
+    async fn copy_all_deltas(
+        &self,
+        stores: &[(Catalogue, &Arc<dyn SnapshotStore>)],
+    ) -> Result<usize> {
+        if matches!(self.id, Some(BackupSelector::Id(_))) {
+            return Ok(0);
+        }
+        let mut n_copied = 0;
+        for (from_catalogue, from) in stores {
+            for (to_catalogue, to) in stores {
+                n_copied += self.copy_deltas(from_catalogue, from, to_catalogue, to).await?;
+            }
+        }
+        Ok(n_copied)
     }
 
     /// Copies the deltas whose revisions the store `to` lacks, and returns their number.
@@ -129,7 +141,9 @@ impl CopyCommand {
         };
         for timeline in from_catalogue.timelines().filter(|timeline| in_scope(timeline, scope)) {
             let coverage = to_catalogue.coverage(timeline);
+            let policy = Policy::read(to.as_ref(), to_catalogue, cluster_of(timeline)).await?;
             let deltas = from_catalogue.deltas_of(timeline).filter(is_requested);
+            let deltas = deltas.filter(|delta| delta.is_encrypted() || !policy.forbids_plaintext());
             for delta in deltas.filter(|delta| !coverage.includes(delta)) {
                 let read = read_delta(from.as_ref(), delta).await;
                 // The mark lets the next run copy the other deltas.
@@ -142,6 +156,18 @@ impl CopyCommand {
             }
         }
         Ok(n_copied)
+    }
+
+    /// An agent that is moved to the copy must find the same policy there.
+    async fn copy_policies(&self, all: &dyn SnapshotStore) -> Result<()> {
+        let catalogue = Catalogue::read(all).await?;
+        for timeline in catalogue.current_timelines() {
+            let mut policy = Policy::read(all, &catalogue, cluster_of(timeline)).await?;
+            if policy.origin == Origin::Stored && in_scope(timeline, self.cluster_id.as_deref()) {
+                policy.save(all).await?;
+            }
+        }
+        Ok(())
     }
 
     /// The backups in one store's catalogue that the arguments select.
@@ -158,4 +184,16 @@ impl CopyCommand {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Whether the policy in the store `to` accepts the backup. That store then locks it as the policy says.
+async fn admits(to: &dyn SnapshotStore, catalogue: &Catalogue, backup: &Manifest) -> Result<bool> {
+    let policy = Policy::read(to, catalogue, cluster_of(&backup.cluster_id)).await?;
+    to.require_lock(policy.settings.lock()?);
+    let is_refused = backup.snapshot.recipients().is_none() && policy.forbids_plaintext();
+    if is_refused {
+        let store = to.describe();
+        tracing::warn!("{} is not copied, because {store} takes only encrypted backups", backup.id);
+    }
+    Ok(!is_refused)
 }

@@ -13,8 +13,9 @@ use quorate_backup::format::packing::{Compression, Packing};
 use quorate_backup::notify::webhook::Webhook;
 use quorate_backup::policy::parse_seconds;
 use quorate_backup::store::{
-    AccessKeys, AwsSettings, KeyOrigin, LockMode, MultiStore, ObjectLock, Replica, S3Checksum,
-    S3Options, STORE_TIMEOUT, SnapshotStore, StoreList, StoreLocation, StoreSpec, open_store,
+    AccessKeys, AwsSettings, KeyOrigin, LOCK_DAYS_MAX, LockMode, MultiStore, ObjectLock, Replica,
+    S3Checksum, S3Options, STORE_TIMEOUT, SnapshotStore, StoreList, StoreLocation, StoreSpec,
+    open_store,
 };
 use quorate_backup::system::secret::{first_line, systemd_credential};
 use quorate_input::environment::{self, Environment};
@@ -79,6 +80,13 @@ impl StoreFlags {
 
     pub fn set_environment(&mut self, environment: Environment) {
         self.s3.environment = Some(environment);
+    }
+
+    /// For an agent, which takes the lock from the cluster's policy. Its flag may be stale.
+    pub fn without_lock(&self) -> Self {
+        let mut flags = self.clone();
+        flags.s3.object_lock_days = None;
+        flags
     }
 
     /// The stores' URLs without their options.
@@ -240,7 +248,7 @@ struct S3Flags {
         help_heading = "Store"
     )]
     store_timeout: u64,
-    /// Encrypt backups to these age public keys, comma-separated
+    /// Encrypt backups to these age public keys, comma-separated, or "none"
     ///
     /// Any one of the private keys can decrypt them
     #[arg(
@@ -281,12 +289,12 @@ struct S3Flags {
     /// Checksum sent with each upload
     #[arg(long, env = "QUORATE_BACKUP_S3_CHECKSUM", value_enum, default_value_t)]
     s3_checksum: S3Checksum,
-    /// Protect each backup from deletion for this many days. The bucket must have S3 Object Lock enabled
+    /// Protect each backup from deletion for this many days, or 0 for none. The bucket must have S3 Object Lock enabled
     #[arg(
         long,
         env = "QUORATE_BACKUP_OBJECT_LOCK_DAYS",
         value_name = "N",
-        value_parser = clap::value_parser!(u32).range(1..=36_500)
+        value_parser = clap::value_parser!(u32).range(..=i64::from(LOCK_DAYS_MAX))
     )]
     object_lock_days: Option<u32>,
     /// Object Lock mode, with --object-lock-days
@@ -369,8 +377,8 @@ impl S3Flags {
     }
 
     fn options(&self) -> S3Options {
-        let lock =
-            self.object_lock_days.map(|days| ObjectLock { days, mode: self.object_lock_mode });
+        let days = self.object_lock_days.filter(|days| *days > 0);
+        let lock = days.map(|days| ObjectLock { days, mode: self.object_lock_mode });
         let id_file = self.s3_access_key_id_file.clone();
         S3Options {
             endpoint: self.s3_endpoint.clone(),

@@ -49,10 +49,15 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
     if command.writes_backups() {
         settings.require_recipients_if_set()?;
     }
-    if let Command::Backup(BackupCommand::Setup(setup)) = &mut command {
-        let connection = context.connection.sources().given().settings().into_iter();
-        setup.given = settings.explicit();
-        setup.given.extend(connection.map(|(name, value)| (name.to_owned(), value)));
+    match &mut command {
+        Command::Backup(BackupCommand::Setup(setup)) => {
+            let connection = context.connection.sources().given().settings().into_iter();
+            setup.given = settings.explicit();
+            setup.given.extend(connection.map(|(name, value)| (name.to_owned(), value)));
+        }
+        Command::Backup(BackupCommand::Run(run)) => run.declare(settings.policy(|_| true)?),
+        Command::Backup(BackupCommand::Prune(prune)) => prune.note_sources(&settings)?,
+        _ => {}
     }
     context.ui = context.ui.with_format(global.output);
     let flags = flags_to_repeat(&settings, &context.connection, &context.place, command.scratch());

@@ -1,17 +1,22 @@
 //! `prune`: shows what retention would delete, and deletes it.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use jiff::Timestamp;
+use quorate_advice::Flag;
 use quorate_backup::catalogue::Catalogue;
+use quorate_backup::catalogue::succession::{live_clusters, retired_by};
+use quorate_backup::cluster_policy::{Policy, PolicySettings};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::pin::Pin;
-use quorate_backup::format::timeline_name::in_scope;
+use quorate_backup::format::timeline_name::{cluster_of, in_scope};
 use quorate_backup::policy::{Decision, RetentionPolicy};
 use quorate_backup::retention::prune::{
     Locked, PrunePlan, Pruned, own_clusters, plan_prune, prune,
 };
-use quorate_backup::store::{PinsAcrossStores, Replica, replicas};
+use quorate_backup::store::{PinsAcrossStores, Replica, SnapshotStore, replicas};
 use quorate_context::ui::table;
 use quorate_context::{Context, Output, Ui};
 use serde::Serialize;
@@ -19,6 +24,7 @@ use serde::Serialize;
 use super::flags::StoreFlags;
 use super::print;
 use super::scope::cluster_to_prune;
+use super::settings::Settings;
 
 #[derive(Args, Debug)]
 pub struct PruneCommand {
@@ -35,6 +41,43 @@ pub struct PruneCommand {
     /// Skip the confirmation prompt, which appears only on a terminal
     #[arg(long)]
     yes: bool,
+    #[arg(skip)]
+    given: GivenRules,
+}
+
+/// The rules that the command was given, by how much they count beside the cluster's policy.
+#[derive(Debug, Default)]
+struct GivenRules {
+    /// A request, which overrides the same rules of the policy.
+    typed: PolicySettings,
+    /// They may be stale, so they count only if the policy has no rules.
+    all: PolicySettings,
+    /// The agent has merged these into the policy, so they count only if there is none.
+    is_from_service: bool,
+}
+
+impl GivenRules {
+    fn of(settings: &Settings) -> Result<Self> {
+        Ok(Self {
+            typed: settings.policy(|name| settings.is_typed(name))?,
+            all: settings.policy(|_| true)?,
+            is_from_service: settings.is_from_service(&Flag::Store.name()),
+        })
+    }
+
+    fn over(&self, policy: &Policy, replica: &Replica) -> Result<RetentionPolicy> {
+        let mut policy = policy.clone();
+        let keeps_all = policy.rules()?.retention_in(replica).is_empty();
+        if policy.settings.is_empty() || (keeps_all && !self.is_from_service) {
+            policy.settings.extend(&self.all);
+            policy.keep_before = None;
+        }
+        if self.typed.has_keep_rules() {
+            policy.keep_before = None;
+        }
+        policy.settings.extend(&self.typed);
+        Ok(policy.rules()?.retention_in(replica))
+    }
 }
 
 #[derive(Serialize)]
@@ -48,6 +91,11 @@ struct Outcome {
 }
 
 impl PruneCommand {
+    pub fn note_sources(&mut self, settings: &Settings) -> Result<()> {
+        self.given = GivenRules::of(settings)?;
+        Ok(())
+    }
+
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();
@@ -64,7 +112,8 @@ impl PruneCommand {
                 ui.print(name);
             }
             let pins = PinsAcrossStores::default().of_others(&replicas, index).await?;
-            outcomes.push(self.prune_replica(replica, own.as_deref(), pins, name, ui).await?);
+            outcomes
+                .push(self.prune_replica(&*store, replica, own.as_deref(), pins, name, ui).await?);
         }
         match (ui.format(), outcomes.as_slice()) {
             (Output::Json, [only]) => ui.json(only),
@@ -76,6 +125,7 @@ impl PruneCommand {
 
     async fn prune_replica(
         &self,
+        all: &dyn SnapshotStore,
         replica: &Replica,
         own_cluster: Option<&str>,
         other_pins: Vec<(BackupId, Pin)>,
@@ -88,24 +138,7 @@ impl PruneCommand {
             print::other_stores(ui, &store.nearby_stores().await);
         }
         catalogue.add_pins(other_pins);
-        let rules = replica.retention(&self.retention);
-        let now = Timestamp::now();
-        let plan = match own_cluster {
-            Some(cluster) => {
-                let timeline = catalogue.current_timeline(cluster);
-                if timeline.is_none() && !catalogue.is_empty() {
-                    tracing::warn!(
-                        "the store has no backups of cluster {cluster}. --cluster-id selects another"
-                    );
-                }
-                let is_ours = own_clusters(&catalogue, timeline.unwrap_or(cluster));
-                plan_prune(&catalogue, &rules, now, is_ours)?
-            }
-            None => {
-                let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());
-                plan_prune(&catalogue, &rules, now, is_selected)?
-            }
-        };
+        let plan = self.plan(all, replica, &catalogue, own_cluster).await?;
         if !ui.is_json() {
             print_plan(ui, &plan, &catalogue);
         }
@@ -132,6 +165,64 @@ impl PruneCommand {
             (Output::Table, None) => ui.print("dry run: nothing was deleted"),
         }
         Ok(Outcome { store: name, dry_run: self.dry_run, plan, done })
+    }
+
+    /// Plans each selected cluster with its rules. A cluster that another has retired gets that one's.
+    async fn plan(
+        &self,
+        all: &dyn SnapshotStore,
+        replica: &Replica,
+        catalogue: &Catalogue,
+        own_cluster: Option<&str>,
+    ) -> Result<PrunePlan> {
+        let own = own_cluster.map(|cluster| catalogue.current_timeline(cluster).unwrap_or(cluster));
+        if let Some(own) = own
+            && catalogue.current_timeline(cluster_of(own)).is_none()
+            && !catalogue.is_empty()
+        {
+            tracing::warn!(
+                "the store has no backups of cluster {own}. --cluster-id selects another"
+            );
+        }
+        let is_ours = own.map(|own| own_clusters(catalogue, own));
+        let is_selected = |timeline: &str| match &is_ours {
+            Some(is_ours) => is_ours(timeline),
+            None => in_scope(timeline, self.cluster_id.as_deref()),
+        };
+        // This store may have missed the last change of the policy.
+        let joint = if all.replicas().len() > 1 { Some(Catalogue::read(all).await?) } else { None };
+        let live = live_clusters(catalogue);
+        let mut rules = BTreeMap::new();
+        for timeline in catalogue.timelines().filter(|timeline| is_selected(timeline)) {
+            let cluster = cluster_of(timeline);
+            if rules.contains_key(cluster) {
+                continue;
+            }
+            let heir = live.iter().find(|live| retired_by(catalogue, live).contains(&cluster));
+            let owner = heir.map_or(cluster, |heir| cluster_of(heir));
+            let policy = Policy::read(all, joint.as_ref().unwrap_or(catalogue), owner).await?;
+            rules.insert(cluster, self.given.over(&policy, replica)?);
+        }
+        // Objects outside of any timeline, such as those of an interrupted first backup, go with the first group.
+        let given = self.retention.with_keep_rules_of(replica.keep.as_ref());
+        let mut groups: Vec<&RetentionPolicy> = Vec::new();
+        for own in rules.values().filter(|own| !own.is_empty()) {
+            if !groups.contains(&own) {
+                groups.push(own);
+            }
+        }
+        let first = groups.first().copied().or(rules.values().next()).unwrap_or(&given);
+        let now = Timestamp::now();
+        let plan_group = |group: &RetentionPolicy| {
+            let is_in_group = |timeline: &str| {
+                is_selected(timeline) && rules.get(cluster_of(timeline)).unwrap_or(first) == group
+            };
+            plan_prune(catalogue, group, now, is_in_group)
+        };
+        groups
+            .iter()
+            .skip(1)
+            .try_fold(plan_group(first)?, |plan, group| Ok(plan.and(plan_group(group)?)))
     }
 
     /// Asks only on a terminal, and only if backups or recorded changes would be deleted.

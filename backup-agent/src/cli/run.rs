@@ -9,9 +9,11 @@ use async_trait::async_trait;
 use clap::{ArgAction, Args, value_parser};
 use jiff::SignedDuration;
 use quorate_advice::{Flag, Place};
+use quorate_backup::cluster_policy::PolicySettings;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::{
-    Jitter, RetentionPolicy, SECONDS_MAX, Schedule, parse_duration, parse_seconds,
+    Jitter, RetentionPolicy, Schedule, is_off, parse_at_least, parse_delta_interval,
+    parse_duration, parse_seconds,
 };
 use quorate_backup::restore::drill::default_server;
 use quorate_backup::system::secret::systemd_credentials;
@@ -27,8 +29,8 @@ use super::flags::{BackupFlags, StoreFlags};
 use super::notify::{NotifyFlags, state_file};
 use super::setup::take_first_backup_if_requested;
 use crate::daemon::{
-    Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, MembersFile,
-    Reloader, SharedPolicy, StatusFile, serve,
+    Connect, Connections, Daemon, DaemonOptions, DefragOptions, MembersFile, Reloader, StatusFile,
+    serve,
 };
 
 #[derive(Args, Debug)]
@@ -51,6 +53,9 @@ pub struct RunSettings {
     place: Place,
     #[arg(skip)]
     connection: Connection,
+    /// The flags of the cluster's policy that are set. Their fields below only define and check them.
+    #[arg(skip)]
+    pub declared: PolicySettings,
     #[command(flatten)]
     pub store: StoreFlags,
     #[command(flatten)]
@@ -60,7 +65,7 @@ pub struct RunSettings {
     #[command(flatten)]
     retention: RetentionPolicy,
     /// Cron expression: five fields, six with seconds first, a name such as @hourly, or "@every 90m"
-    #[arg(long, env = "QUORATE_BACKUP_SCHEDULE", default_value = "0 * * * *")]
+    #[arg(long, env = "QUORATE_BACKUP_SCHEDULE", default_value = Schedule::HOURLY)]
     schedule: String,
     /// Time zone of the schedule: an IANA name, UTC or local
     #[arg(long, env = "QUORATE_BACKUP_TIME_ZONE", default_value = "UTC")]
@@ -68,7 +73,7 @@ pub struct RunSettings {
     /// Store a delta of all changes at this interval, or "off". Enables point-in-time restore
     ///
     /// The interval is from 100ms to 24h
-    #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = DeltaInterval::parse)]
+    #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = parse_delta_interval)]
     delta_every: Option<DeltaInterval>,
     /// Delay each backup by up to this long. The delay is constant for a host and store, and shorter than the time between backups
     #[arg(long, env = "QUORATE_BACKUP_JITTER", default_value = "0s", value_parser = parse_duration)]
@@ -134,31 +139,11 @@ pub struct DefragFlags {
     pub defrag_allow_downtime: bool,
 }
 
-/// Each interval costs requests to the cluster and the store.
-const DELTA_INTERVAL_MIN: Duration = Duration::from_millis(100);
-
 /// `None` turns recording off.
-#[derive(Clone, Copy, Debug)]
-struct DeltaInterval(Option<Duration>);
-
-impl DeltaInterval {
-    fn parse(text: &str) -> Result<Self, String> {
-        if is_off(text) {
-            return Ok(Self(None));
-        }
-        Ok(Self(Some(parse_at_least(DELTA_INTERVAL_MIN, text)?)))
-    }
-}
+type DeltaInterval = Option<Duration>;
 
 /// The settings of the jobs that can be turned off.
 pub const OPTIONAL_JOBS: [Flag; 3] = [Flag::DeltaEvery, Flag::DrillSchedule, Flag::DefragSchedule];
-
-/// A period of zero is how gardener's etcd-backup-restore turns deltas off.
-pub fn is_off(value: &str) -> bool {
-    let value = value.trim();
-    ["off", "none", "0"].iter().any(|word| value.eq_ignore_ascii_case(word))
-        || parse_duration(value).is_ok_and(|period| period.is_zero())
-}
 
 impl DefragFlags {
     pub fn min_gain(&self) -> MinGain {
@@ -167,6 +152,10 @@ impl DefragFlags {
 }
 
 impl RunCommand {
+    pub fn declare(&mut self, declared: PolicySettings) {
+        self.settings.declared = declared;
+    }
+
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
         let Context { place, connection, .. } = context.clone();
@@ -213,32 +202,7 @@ impl RunSettings {
         Ok(())
     }
 
-    pub fn policy(&self) -> [(Flag, String); 9] {
-        let keep = &self.retention;
-        let duration = |duration: Option<SignedDuration>| {
-            duration.map(|it| format!("{it:#}")).unwrap_or_default()
-        };
-        [
-            (Flag::Schedule, self.schedule.clone()),
-            (Flag::TimeZone, self.time_zone.clone()),
-            (Flag::KeepLast, keep.keep_last.to_string()),
-            (Flag::KeepHourly, keep.keep_hourly.to_string()),
-            (Flag::KeepDaily, keep.keep_daily.to_string()),
-            (Flag::KeepWeekly, keep.keep_weekly.to_string()),
-            (Flag::KeepMonthly, keep.keep_monthly.to_string()),
-            (Flag::KeepWithin, duration(keep.keep_within)),
-            (Flag::KeepDeltas, duration(keep.keep_deltas)),
-        ]
-    }
-
     pub fn options(&self) -> Result<DaemonOptions> {
-        let drill = match self.drill_schedule.as_deref().filter(|cron| !is_off(cron)) {
-            Some(cron) => Some(DrillOptions {
-                schedule: Schedule::parse(cron, &self.time_zone)?,
-                binary: self.server_binary.clone().unwrap_or_else(default_server),
-            }),
-            None => None,
-        };
         let defrag = match self.defrag_schedule.as_deref().filter(|cron| !is_off(cron)) {
             Some(cron) => Some(DefragOptions {
                 schedule: Schedule::parse(cron, &self.time_zone)?,
@@ -250,15 +214,13 @@ impl RunSettings {
         let host = quorate_backup::system::host_name();
         let jitter_seed = format!("{host} {}", self.store.describe());
         Ok(DaemonOptions {
-            policy: SharedPolicy::from(self.policy().map(|(flag, value)| (flag.name(), value))),
-            schedule: Schedule::parse(&self.schedule, &self.time_zone)?,
+            rules: self.declared.rules()?,
+            declared: self.declared.clone(),
             jitter: Jitter::stable(self.jitter.unsigned_abs(), &jitter_seed),
-            retention: self.retention.clone(),
             deadline: Duration::from_secs(self.deadline),
             overdue_after: self.overdue_after,
             grace: Duration::from_secs(self.grace),
-            delta_every: self.delta_every.and_then(|interval| interval.0),
-            drill,
+            server_binary: self.server_binary.clone().unwrap_or_else(default_server),
             defrag,
             runs_max: None,
             lease_duration: self.lease_duration,
@@ -288,7 +250,7 @@ impl Connect for RunSettings {
                 &self.place,
             )?,
             client: cluster::connect_following(&self.connection, self.members_file()).await?,
-            store: self.store.open().await?,
+            store: self.store.without_lock().open().await?,
             backup_options: self.backup.options(self.store.keys()?),
         })
     }
@@ -296,15 +258,6 @@ impl Connect for RunSettings {
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
     parse_at_least(Duration::from_secs(1), text)
-}
-
-fn parse_at_least(min: Duration, text: &str) -> Result<Duration, String> {
-    let interval = quorate_input::duration(text).map_err(|error| error.to_string())?;
-    if (min..=Duration::from_secs(SECONDS_MAX)).contains(&interval) {
-        Ok(interval)
-    } else {
-        Err(format!("must be between {min:?} and 24h"))
-    }
 }
 
 fn signal_error(error: std::io::Error) -> BackupError {

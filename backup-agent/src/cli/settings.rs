@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use quorate_advice::{Call, Flag, Hint};
+use quorate_backup::cluster_policy::PolicySettings;
 use quorate_backup::error::{BackupError, Result};
 use quorate_context::connection::{Connection, HEADING};
 use quorate_input::decode;
@@ -226,6 +227,13 @@ impl Settings {
         settings.collect()
     }
 
+    /// Those of the explicit settings that belong to the cluster's policy, and whose name is selected.
+    pub fn policy(&self, is_selected: impl Fn(&str) -> bool) -> Result<PolicySettings> {
+        let explicit = self.explicit();
+        let pairs = explicit.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        PolicySettings::of(pairs.filter(|(name, _)| is_selected(name)))
+    }
+
     /// The flag's values, for use from another directory.
     fn portable_values(&self, arg: &Arg) -> Vec<String> {
         let name = arg.get_long().unwrap_or_default();
@@ -250,7 +258,7 @@ impl Settings {
         };
         Err(BackupError::configuration(
             format!("{source} is empty, so backups would not be encrypted"),
-            "Set it to an age public key. To store backups unencrypted, remove it.",
+            "Set it to an age public key. To store backups unencrypted, set it to none.",
         ))
     }
 

@@ -10,7 +10,6 @@ use quorate_backup::store::{SnapshotStore, replicas};
 use serde::Serialize;
 
 use super::lease::Lease;
-use super::state::SharedPolicy;
 use super::status_file::{DefragStatus, Report};
 
 /// The last holder of the lease.
@@ -23,8 +22,6 @@ pub struct ActiveAgent {
     /// The reason that its `/health` gives.
     pub problem: Option<String>,
     pub defrag: Option<DefragStatus>,
-    #[serde(skip)]
-    pub policy: SharedPolicy,
     #[serde(skip)]
     pub state: AgentState,
 }
@@ -72,7 +69,6 @@ impl ActiveAgent {
             };
             Self {
                 name: lease.holder,
-                policy: lease.policy,
                 running,
                 seen_at: stored.modified,
                 next_backup_at: report.next_run_at,

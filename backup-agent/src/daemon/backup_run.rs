@@ -70,6 +70,7 @@ impl Daemon {
     /// Takes a backup, or copies the previous attempt's backup to the stores that lack it.
     async fn attempt(&mut self) -> Result<(Manifest, Option<EarlyWatch>)> {
         let mut watch = None;
+        self.store.require_lock(self.options.rules.lock);
         self.empty_store_guard.check(&self.store).await?;
         let manifest = match self.resumable_upload() {
             Some(manifest) => self.resume_upload(manifest).await?,
@@ -153,7 +154,7 @@ impl Daemon {
 
     /// Makes the watchdog report `activity` as the cause if the next backup does not start on time.
     fn expect_next_backup(&self, last: &Manifest, activity: &str) {
-        let next = self.options.schedule.next_delayed(last.started_at, self.options.jitter);
+        let next = self.options.rules.schedule.next_delayed(last.started_at, self.options.jitter);
         // A backup that took longer than the period has already delayed the next one.
         let Ok(due_at) = next.map(|next| next.max(last.finished_at)) else { return };
         self.status.update_if_changed(|status| status.next_run_at = Some(due_at));

@@ -15,6 +15,7 @@ const BACKWARD_JUMP_MIN: SignedDuration = SignedDuration::from_mins(1);
 pub(super) enum WakeReason {
     Due,
     ClockJumpedBack,
+    PolicyChanged,
     Stopped,
 }
 

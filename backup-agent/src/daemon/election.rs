@@ -12,8 +12,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::active_agent::ActiveAgent;
 use super::identity::Identity;
 use super::lease::{Candidate, Claim, Lease};
+use super::policy::Follower;
 use super::probe::{Contact, Reachability};
 use super::reload::Connections;
 use super::same_cluster::Comparison;
@@ -60,6 +62,7 @@ impl Decision {
 
 pub(super) struct Election {
     connections: watch::Receiver<Arc<Connections>>,
+    follower: Follower,
     status: StatusFile,
     duration: Duration,
     /// The lease that this agent writes when it wins.
@@ -76,6 +79,7 @@ pub(super) struct Election {
 impl Election {
     pub(super) fn new(
         connections: watch::Receiver<Arc<Connections>>,
+        follower: Follower,
         status: StatusFile,
         options: &DaemonOptions,
     ) -> Self {
@@ -86,11 +90,11 @@ impl Election {
             agent: identity.agent.clone(),
             process: format!("{:016x}", rand::random::<u64>()),
             duration_seconds: duration.as_secs(),
-            policy: options.policy.clone(),
             ..Lease::default()
         };
         Self {
             connections,
+            follower,
             status,
             duration,
             own_lease,
@@ -194,6 +198,11 @@ impl Election {
             self.release().await;
             (self.cluster_id, self.comparison) = (Some(cluster_id), Comparison::default());
             self.candidates = stores.iter().map(|_| Candidate::new(cluster_id)).collect();
+            // The policy of a store of 0.4.0 is in the lease, so it must be read before that is overwritten.
+            _ = timeout(STORE_TIMEOUT, self.follower.has_tried(cluster_id)).await;
+        }
+        if self.follower.latest().is_some_and(|followed| !followed.is_possible) {
+            return self.give_way(cluster_id).await;
         }
         let mut errors = Vec::new();
         for (candidate, Replica { store, .. }) in self.candidates.iter_mut().zip(&stores) {
@@ -204,6 +213,20 @@ impl Election {
             }
         }
         Err(errors.join("; "))
+    }
+
+    /// Leaves the lease to an agent that can follow the policy. If none holds it, this one does what it can.
+    async fn give_way(&mut self, cluster_id: u64) -> Result<Claim, String> {
+        self.release().await;
+        self.candidates.fill_with(|| Candidate::new(cluster_id));
+        let store = Arc::clone(&self.connections.borrow().store);
+        let cluster = format!("{cluster_id:x}");
+        match timeout(STORE_TIMEOUT, ActiveAgent::find(&store, &cluster)).await {
+            Ok(Ok(Some(agent))) if agent.running => {
+                Ok(Claim::Lost { holder: None, is_renewed: false })
+            }
+            _ => Err("this agent cannot follow the cluster's policy".to_owned()),
+        }
     }
 
     async fn release(&self) {

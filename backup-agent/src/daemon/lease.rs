@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::probe::Reachability;
-use super::state::SharedPolicy;
 use super::status_file::Report;
 
 /// A new holder reads the lease back after this long, because a store may ignore the condition of a write.
@@ -43,7 +42,6 @@ pub(super) struct Lease {
     /// Lets a standby confirm that it reaches the same cluster.
     pub(super) position: Option<Position>,
     pub(super) report: Report,
-    pub(super) policy: SharedPolicy,
 }
 
 impl Lease {

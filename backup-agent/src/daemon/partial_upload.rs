@@ -23,8 +23,12 @@ impl Daemon {
     /// The partially stored backup, unless the next backup is already due.
     pub(super) fn resumable_upload(&self) -> Option<&Manifest> {
         let backup = self.partial_upload.as_ref()?;
-        let next =
-            self.options.schedule.next_delayed(backup.started_at, self.options.jitter).ok()?;
+        let next = self
+            .options
+            .rules
+            .schedule
+            .next_delayed(backup.started_at, self.options.jitter)
+            .ok()?;
         (next > Timestamp::now()).then_some(backup)
     }
 

@@ -16,7 +16,7 @@ use super::state::Daemon;
 impl Daemon {
     /// A failed prune is reported and retried after the next backup. It does not fail the backup or block pruning of other stores.
     pub(super) async fn prune(&mut self) {
-        let own_timeline = self.timeline.clone().unwrap_or_default();
+        let Some(own_timeline) = self.timeline.clone() else { return };
         let (mut total, mut failed) = (Pruned::default(), None);
         let (replicas, deadline) = (replicas(&self.store), self.options.deadline);
         for (index, replica) in replicas.iter().enumerate() {
@@ -62,14 +62,17 @@ impl Daemon {
         own_timeline: &str,
     ) -> Result<Pruned> {
         let replica = &replicas[index];
-        let (store, rules) = (&*replica.store, replica.retention(&self.options.retention));
+        let store = &*replica.store;
+        // Somebody may have just asked to keep more.
+        let policy = self.follower.rules_now(&self.connections, cluster_of(own_timeline)).await?;
+        let rules = policy.retention_in(replica);
         let mut catalogue = Catalogue::read(store).await?;
-        if self.options.delta_every.is_some()
+        if policy.delta_every.is_some()
             && let Err(error) = merge_deltas(store, &catalogue, own_timeline).await
         {
             tracing::warn!(%error, "cannot merge small deltas");
         }
-        if self.options.delta_every.is_none() {
+        if policy.delta_every.is_none() {
             note_recording_is_off(store, &catalogue, own_timeline).await;
         }
         if rules.is_empty() {

@@ -1,9 +1,6 @@
 //! Scheduled restore drills. When one is due, it runs after the next backup.
 
-use std::path::PathBuf;
-
 use jiff::Timestamp;
-use quorate_advice::Place;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
 use quorate_backup::error::{BackupError, Result};
@@ -19,23 +16,15 @@ use quorate_backup::restore::loopback_server::in_one_line;
 use quorate_backup::system::spool::Spool;
 
 use super::reload::Connections;
-use super::state::Daemon;
-
-#[derive(Clone, Debug)]
-pub struct DrillOptions {
-    pub schedule: Schedule,
-    /// The server binary to boot.
-    pub binary: PathBuf,
-}
+use super::state::{Daemon, DaemonOptions};
 
 impl Daemon {
     /// A failed drill is reported, and repeated after the next backup.
     pub(super) async fn run_due_drill(&mut self, manifest: &Manifest) {
-        let Some(options) = &self.options.drill else { return };
+        let Some(schedule) = &self.options.rules.drills else { return };
         self.manager.status("running a restore drill");
         let deadline = self.options.deadline;
-        let drill =
-            Box::pin(drill_if_due(options, &self.connections, manifest, &self.options.place));
+        let drill = Box::pin(drill_if_due(schedule, &self.options, &self.connections, manifest));
         let timed_out = BackupError::Server { what: format!("not finished within {deadline:?}") };
         match tokio::time::timeout(deadline, drill).await.unwrap_or(Err(timed_out)) {
             Ok(None) => return,
@@ -79,7 +68,7 @@ impl Daemon {
 
     /// Takes the result of the last drill from the store, because another agent or an operator may have run it.
     pub(super) async fn report_drill(&self, catalogue: &Catalogue, health: &mut Health) {
-        if self.options.drill.is_none() {
+        if self.options.rules.drills.is_none() {
             // Drills were turned off, so nothing else would ever clear the failure.
             if let Some((timeline, _)) = catalogue.drill_failure(&health.newest.cluster_id) {
                 self.note_drill_failure(timeline, None).await;
@@ -100,25 +89,25 @@ impl Daemon {
 }
 
 async fn drill_if_due(
-    options: &DrillOptions,
+    schedule: &Schedule,
+    options: &DaemonOptions,
     connections: &Connections,
     manifest: &Manifest,
-    place: &Place,
 ) -> Result<Option<PassedDrill>> {
     let (store, backup_options) = (connections.store.as_ref(), &connections.backup_options);
     let catalogue = Catalogue::read(store).await?;
     let last = catalogue.last_drill(&manifest.cluster_id).map(|passed| passed.at);
-    let due = next_due(&options.schedule, Jitter::default(), last, Timestamp::now())?;
+    let due = next_due(schedule, Jitter::default(), last, Timestamp::now())?;
     if matches!(due, Due::At(_)) && catalogue.drill_failure(&manifest.cluster_id).is_none() {
         return Ok(None);
     }
     let spool = Spool::open(&backup_options.spool_dir)?;
     let (cluster, keys) = (&connections.client, &backup_options.packing.keys);
     let drill = Drill {
-        binary: &options.binary,
+        binary: &options.server_binary,
         credentials: cluster.config().credentials.clone(),
         cluster: Some(cluster),
-        place,
+        place: &options.place,
     };
     let (scope, target) = (selector(&manifest.cluster_id), &target(&catalogue, manifest, keys));
     let request = Request {

@@ -44,6 +44,7 @@ impl Daemon {
         self.store_watch = StoreWatch::default();
         self.schedule_defrag();
         self.adopt_reload(tenure).await;
+        self.adopt_policy();
         tenure.run_until_cancelled(mark_unresponsive(self.store.as_ref())).await;
         self.start_recorder(tenure);
         let result = loop {
@@ -71,6 +72,10 @@ impl Daemon {
             match Box::pin(self.await_run(due_at, known_id, tenure)).await {
                 WakeReason::Stopped => break Ok(()),
                 WakeReason::ClockJumpedBack => self.forget_times(),
+                WakeReason::PolicyChanged => {
+                    self.stop_recorder().await;
+                    self.start_recorder(tenure);
+                }
                 WakeReason::Due => {
                     Box::pin(self.run_once(tenure)).await;
                     self.n_runs += 1;
@@ -114,6 +119,10 @@ impl Daemon {
             if self.adopt_reload(tenure).await && retry == Retry::AfterPause {
                 break WakeReason::Due;
             }
+            let mut policies = self.follower.subscribe();
+            if self.adopt_policy() {
+                break WakeReason::PolicyChanged;
+            }
             let has_quorum = async {
                 tokio::time::sleep_until(quorum_retry_at).await;
                 let _ = decisions.wait_for(|decision| decision.reach == Reachability::Quorum).await;
@@ -139,6 +148,7 @@ impl Daemon {
                     break WakeReason::Due;
                 }
                 _ = reloads.changed() => {}
+                _ = policies.changed() => {}
                 never = Box::pin(self.watch_store()) => match never {},
             }
         };
@@ -180,6 +190,18 @@ impl Daemon {
         true
     }
 
+    /// Switches to the rules of the latest policy, and returns whether it is a new one.
+    fn adopt_policy(&mut self) -> bool {
+        let Some(latest) = self.follower.latest() else { return false };
+        if self.followed.as_ref().is_some_and(|followed| Arc::ptr_eq(followed, &latest)) {
+            return false;
+        }
+        self.options.rules = latest.rules.clone();
+        self.followed = Some(latest);
+        self.status.update_if_changed(|status| status.cadence = self.options.cadence());
+        true
+    }
+
     /// Discards the timestamps from while the clock was ahead, so that the last backup's time is read from the
     /// store again.
     fn forget_times(&mut self) {
@@ -190,7 +212,7 @@ impl Daemon {
     }
 
     fn start_recorder(&mut self, tenure: &CancellationToken) {
-        let Some(every) = self.options.delta_every else { return };
+        let Some(every) = self.options.rules.delta_every else { return };
         let recorder = Recorder {
             client: self.connections.client.clone(),
             reloads: self.reloader.subscribe(),
@@ -224,7 +246,8 @@ impl Daemon {
         if self.last_run_at.is_none() {
             self.load_history().await?;
         }
-        let due = next_due(&self.options.schedule, self.options.jitter, self.last_run_at, now)?;
+        let due =
+            next_due(&self.options.rules.schedule, self.options.jitter, self.last_run_at, now)?;
         Ok(match due {
             Due::First => {
                 tracing::info!("the store holds no backup of this cluster yet, taking one now");
@@ -286,8 +309,15 @@ impl Daemon {
                 Err(error) => return Err(error),
             }
         }
+        // Such an agent has no election, and so no probe that tells the follower which cluster this is.
+        if let Some(timeline) = &self.timeline
+            && self.options.runs_max.is_some()
+        {
+            // Pruning reports a failure.
+            _ = self.follower.rules_now(&self.connections, cluster_of(timeline)).await;
+        }
         self.last_run_at = catalogue.last_success(self.timeline.as_deref());
-        let timeline = self.timeline.as_deref().filter(|_| self.options.drill.is_some());
+        let timeline = self.timeline.as_deref().filter(|_| self.options.rules.drills.is_some());
         let proved = timeline.and_then(|timeline| catalogue.last_drill(timeline));
         self.status.update(|status| {
             status.last_success_at = self.last_run_at;

@@ -16,6 +16,7 @@ use futures::{FutureExt, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use quorate_backup::backup::linearizable_read;
 use quorate_backup::catalogue::Catalogue;
+use quorate_backup::cluster_policy::admit;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::checkpoint::{Confirmed, checkpoint_object};
 use quorate_backup::format::delta::{Delta, LeaseFacts, UNKNOWN_LEASE_TTL};
@@ -399,6 +400,7 @@ async fn connect(
 async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Interruption> {
     let store = &*recorder.store();
     let catalogue = Catalogue::read(store).await.map_err(broken)?;
+    admit(store, &catalogue, cluster_id, &recorder.keys).await.map_err(broken)?;
     let timeline = catalogue.current_timeline(cluster_id).ok_or(NeedsBackup::NoBase)?;
     let evidence = Evidence::read(store, &catalogue, timeline, &recorder.keys).await;
     Ok(Recording::resume(&catalogue, timeline, evidence)?)

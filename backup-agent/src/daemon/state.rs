@@ -1,17 +1,17 @@
 //! The scheduled agent's options and state. `supervisor` and `scheduler` drive it.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_advice::Place;
+use quorate_backup::cluster_policy::{PolicySettings, Rules};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::health::Cadence;
-use quorate_backup::policy::{Jitter, RetentionPolicy, Schedule};
+use quorate_backup::policy::{Jitter, Schedule};
 use quorate_backup::store::{PinsAcrossStores, SnapshotStore};
 use quorate_cluster::plan::MinGain;
 use quorate_net::ServiceManager;
@@ -25,32 +25,26 @@ use super::election::Decision;
 use super::empty_store_guard::EmptyStoreGuard;
 use super::members::MembersFile;
 use super::notifications::Notifications;
+use super::policy::{Followed, Follower};
 use super::reload::{Connections, Reloader};
-use super::scheduled_drill::DrillOptions;
 use super::status_file::StatusFile;
 use super::two_clusters::OldClusters;
 use super::watchdog::WatchdogDeadline;
 
-/// The settings that all agents of a cluster should agree on, by flag name. Whichever is active prunes the backups of all.
-pub type SharedPolicy = BTreeMap<String, String>;
-
 #[derive(Clone, Debug)]
 pub struct DaemonOptions {
-    /// Published in the lease, for `setup` on other hosts.
-    pub policy: SharedPolicy,
-    pub schedule: Schedule,
+    /// Those of the cluster's policy. Until that is read, those of `declared`.
+    pub rules: Rules,
+    /// What this host's settings say about the policy.
+    pub declared: PolicySettings,
     /// The jitter: how long after the scheduled time this agent starts a backup.
     pub jitter: Jitter,
-    /// What to keep; an empty policy prunes nothing.
-    pub retention: RetentionPolicy,
     /// Timeout of one run.
     pub deadline: Duration,
     /// How long a running backup may continue after a stop signal.
     pub grace: Duration,
-    /// The delta interval. `None` disables recording.
-    pub delta_every: Option<Duration>,
-    /// The drill schedule. `None` disables drills.
-    pub drill: Option<DrillOptions>,
+    /// The server that drills start.
+    pub server_binary: PathBuf,
     /// `None` disables defragmentation.
     pub defrag: Option<DefragOptions>,
     /// Stop after this many runs, for tests and oneshot units.
@@ -69,7 +63,7 @@ pub struct DaemonOptions {
 impl DaemonOptions {
     pub(super) fn cadence(&self) -> Option<Cadence> {
         let allowance = self.jitter.delay() + self.overdue_after + self.deadline;
-        Cadence::of(&self.schedule, allowance.try_into().ok()?)
+        Cadence::of(&self.rules.schedule, allowance.try_into().ok()?)
     }
 }
 
@@ -121,6 +115,9 @@ pub struct Daemon {
     pub(super) connections: Arc<Connections>,
     pub(super) store: Arc<dyn SnapshotStore>,
     pub(super) options: DaemonOptions,
+    pub(super) follower: Follower,
+    /// The policy that `options` has the rules of.
+    pub(super) followed: Option<Arc<Followed>>,
     pub(super) status: StatusFile,
     pub(super) manager: ServiceManager,
     pub(super) notifications: Notifications,
@@ -154,6 +151,7 @@ impl Daemon {
     pub(super) fn new(
         reloader: Reloader,
         options: DaemonOptions,
+        follower: Follower,
         status: StatusFile,
         manager: ServiceManager,
         notifications: Notifications,
@@ -165,6 +163,8 @@ impl Daemon {
             store: Arc::clone(&connections.store),
             connections,
             options,
+            follower,
+            followed: None,
             status,
             manager,
             notifications,

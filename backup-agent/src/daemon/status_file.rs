@@ -166,6 +166,9 @@ pub struct Status {
     #[serde(skip)]
     pub standby_problem: Option<String>,
     pub lease_error: Option<String>,
+    /// Why this agent cannot follow the cluster's policy.
+    #[serde(skip)]
+    pub policy_problem: Option<String>,
     /// Set while a backup is late. The text says what is delaying it.
     pub overdue: Option<String>,
     /// The current timeline, as `--cluster-id` takes it.
@@ -274,6 +277,7 @@ impl Status {
     fn own_problem(&self) -> Option<&str> {
         let by_state = match (self.state, self.role) {
             (DaemonState::Stopped, _) => Some("the agent has stopped"),
+            _ if self.policy_problem.is_some() => self.policy_problem.as_deref(),
             (_, Role::Starting) => Some(STARTING),
             (_, Role::Standby) => self.standby_problem.as_deref(),
             // A retry that is still running does not clear the failure.

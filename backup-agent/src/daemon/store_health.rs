@@ -210,7 +210,7 @@ impl Daemon {
         let limits = Limits {
             // In a time zone without a name, only the watchdog knows when a backup is late.
             max_age: if cadence.is_none() { Some(SignedDuration::MAX) } else { None },
-            ignore_recording: self.options.delta_every.is_none(),
+            ignore_recording: self.options.rules.delta_every.is_none(),
             ..Limits::default()
         };
         // The status has this agent's own failures, which change between reads.
@@ -284,7 +284,7 @@ impl Daemon {
     /// Writes the problems into the status, except those that are reported elsewhere. Notifies about one that lasts.
     fn publish_problem(&mut self, mut problems: Vec<(Cause, BackupError)>) {
         let (status, outage_max) = (self.status.status(), self.outage_max());
-        let rules = &self.options.retention;
+        let rules = &self.options.rules;
         problems.retain(|(cause, _)| match cause {
             // `report_timeline` has published it, with the advice.
             Cause::KeyLoss => false,
@@ -294,7 +294,7 @@ impl Daemon {
             Cause::RecordingStopped => status.recorded_at.is_none(),
             // An agent that does not prune could never clear this.
             Cause::PruningFails => {
-                replicas(&self.store).iter().any(|replica| !replica.retention(rules).is_empty())
+                replicas(&self.store).iter().any(|replica| !rules.retention_in(replica).is_empty())
             }
             _ => true,
         });

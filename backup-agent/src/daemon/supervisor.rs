@@ -21,6 +21,7 @@ use super::election::{Decision, Election};
 use super::fence::Fence;
 use super::members::follow;
 use super::notifications::Notifications;
+use super::policy::Follower;
 use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
 use super::state::{Daemon, DaemonOptions};
@@ -41,7 +42,7 @@ impl Daemon {
         stop: &CancellationToken,
     ) -> Result<()> {
         let store = reloader.current().store.describe();
-        tracing::info!(schedule = %options.schedule.expression(), %store, "agent started");
+        tracing::info!(schedule = %options.rules.schedule.expression(), %store, "agent started");
         if let Err(error) = manager.ready("waiting") {
             tracing::warn!(%error, "cannot notify the service manager");
         }
@@ -49,6 +50,7 @@ impl Daemon {
         let (notifications, delivery) = Notifications::start(reloader.subscribe(), status.clone());
         let (mut helpers, mut election) = (JoinSet::new(), JoinSet::new());
         let resign = CancellationToken::new();
+        let follower = Follower::new(&options, status.clone(), notifications.clone());
         // With `--runs`, skip the election. As a standby, the agent would never complete its runs and so would never
         // exit.
         let role = if options.runs_max.is_some() { Role::Uncoordinated } else { Role::Starting };
@@ -56,7 +58,10 @@ impl Daemon {
         if role == Role::Starting {
             let (contact, contacts) = watch::channel(None);
             helpers.spawn(keep_probing(reloader.subscribe(), contact, options.lease_duration / 6));
-            let campaign = Election::new(reloader.subscribe(), status.clone(), &options);
+            let every = options.lease_duration / 3;
+            helpers.spawn(follower.clone().run(reloader.subscribe(), contacts.clone(), every));
+            let campaign =
+                Election::new(reloader.subscribe(), follower.clone(), status.clone(), &options);
             election.spawn(campaign.run(contacts, decisions.clone(), resign.clone()));
             let fence = Fence {
                 connections: reloader.subscribe(),
@@ -69,6 +74,7 @@ impl Daemon {
         let mut daemon = Self::new(
             reloader.clone(),
             options,
+            follower,
             status.clone(),
             manager,
             notifications.clone(),
@@ -243,6 +249,7 @@ fn mirror_active_agent(status: &mut Status, decision: &Decision, place: &Place) 
         store_problems,
         store_outage: status.store_outage.take(),
         cadence: status.cadence.take(),
+        policy_problem: status.policy_problem.take(),
         store_warning: report.warning,
         lease_error: decision.error.clone(),
         last_backup_id: report.last_backup_id,

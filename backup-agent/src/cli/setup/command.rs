@@ -4,6 +4,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use quorate_advice::{Call, Flag, Place, Step};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::policy::is_off;
 use quorate_backup::system::spool::Spool;
 use quorate_context::{Context, Output, Ui};
 
@@ -19,7 +20,7 @@ use super::{
     v2_keys,
 };
 use crate::cli::flags::ServiceAccess;
-use crate::cli::run::{OPTIONAL_JOBS, RunSettings, is_off};
+use crate::cli::run::{OPTIONAL_JOBS, RunSettings};
 use crate::cli::service::{has_own_aws_settings, on_host};
 
 #[derive(Args, Debug)]
@@ -99,10 +100,11 @@ impl SetupCommand {
         Box::pin(v2_keys::configure(&mut dialogue)).await?;
         cluster_files::configure(&mut dialogue, flags.include_certificates)?;
         notify::ask(&mut dialogue).await?;
-        Box::pin(policy::follow_active_agent(&mut dialogue)).await?;
+        dialogue.report.is_new_store =
+            dialogue.saved.get(Flag::Store) != dialogue.settings.get(Flag::Store);
         policy::configure(&mut dialogue)?;
 
-        let run: RunSettings = dialogue.settings.parse()?;
+        let run = dialogue.settings.run()?;
         included::check_options(&run.backup.include, &run.store.keys()?)?;
         run.backup.heartbeat()?;
         let access = Access::plan(&mut dialogue, store_dirs, &run.backup.include)?;
@@ -123,7 +125,7 @@ impl SetupCommand {
             }
             let first = FirstBackup {
                 verifies: can_decrypt(settings),
-                drills: options.drill.is_some(),
+                drills: options.rules.drills.is_some(),
                 deadline: options.deadline,
             };
             Box::pin(install(report, &access, first, !flags.no_enable && systemd::is_running()))

@@ -19,7 +19,6 @@ use super::settings::{self, Settings, TEMPLATE};
 use super::store::STORE_FLAGS;
 use super::{aws, cluster_files, notify, plan, policy, store};
 use crate::cli::flags::StoreFlags;
-use crate::cli::run::RunSettings;
 
 /// Where the pod mounts the Secret.
 const SECRET_DIR: &str = "/etc/quorate";
@@ -88,7 +87,7 @@ pub(super) async fn ask(
     if saved_identity.is_some() {
         readable.set(Flag::IdentityFile, "");
     }
-    let run: RunSettings = readable.parse()?;
+    let run = readable.run()?;
     included::check_options(&run.backup.include, &keys)?;
     let mut alerts = notify::describe(&dialogue, None);
     for flag in [Flag::NotifyUrlFile, Flag::HeartbeatUrlFile] {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_advice::{Flag, Place};
 use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::policy::is_off;
 use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore};
 use quorate_backup::system::spool::Spool;
 use quorate_context::Ui;
@@ -15,7 +16,6 @@ use super::report::Report;
 use super::s3_access::Question;
 use super::settings::Settings;
 use crate::cli::flags::{ServiceAccess, StoreFlags};
-use crate::cli::run::is_off;
 
 /// The state shared by all prompts.
 pub(super) struct Dialogue {

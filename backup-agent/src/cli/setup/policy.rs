@@ -4,20 +4,17 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use quorate_advice::Flag;
-use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::Schedule;
 use quorate_backup::restore::drill::SERVERS;
-use quorate_backup::system::host_name;
 use quorate_backup::system::local_time_zone;
 use quorate_host::installation::{detect, is_same_file};
 
 use super::dialogue::Dialogue;
 use super::settings::Settings;
 use super::{sandbox, systemd};
-use crate::cli::run::RunSettings;
 use crate::cli::service::on_host;
-use crate::daemon::{ActiveAgent, DaemonOptions};
+use crate::daemon::DaemonOptions;
 
 /// The PATH that systemd gives a service.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
@@ -47,49 +44,6 @@ fn zone(settings: &Settings) -> &str {
 
 pub(super) fn can_decrypt(settings: &Settings) -> bool {
     settings.get(Flag::EncryptTo).is_none() || settings.get(Flag::IdentityFile).is_some()
-}
-
-/// A new host takes the schedule and the retention of the agent that already uses the store. With the defaults, it would
-/// delete that agent's older backups after a failover.
-pub(super) async fn follow_active_agent(dialogue: &mut Dialogue) -> Result<()> {
-    let store = dialogue.open_store(&dialogue.settings).await?;
-    let Dialogue { settings, saved, given, report, .. } = dialogue;
-    let run: RunSettings = settings.parse()?;
-    report.is_new_store = saved.get(Flag::Store) != settings.get(Flag::Store);
-    // A directory store may not exist yet.
-    let Ok(Some(agent)) = ActiveAgent::find(&store, &report.cluster_id).await else {
-        return Ok(());
-    };
-    let is_new = saved.get(Flag::Store).is_none();
-    let is_other = agent.running && !agent.name.starts_with(&format!("{} ", host_name()));
-    let (name, mut is_adopted, mut differing) =
-        (printable(agent.name.as_bytes()), false, Vec::new());
-    for (flag, own) in run.policy() {
-        let Some(theirs) = agent.policy.get(&flag.name()).filter(|theirs| **theirs != own) else {
-            continue;
-        };
-        if is_new && agent.running && given.get(flag).is_none() {
-            settings.set(flag, theirs);
-            is_adopted = true;
-        } else {
-            differing.push(format!("{flag} {theirs:?}"));
-        }
-    }
-    if is_adopted {
-        report.line(format!("Using the schedule and retention of the agent on {name}."));
-    }
-    // Standbys probably have this host's old settings, and one of them takes over when its agent restarts.
-    let holder = if is_new || is_other {
-        Some(format!("the agent on {name} has"))
-    } else {
-        (report.n_members > 1).then(|| "the agents on other hosts may still have".to_owned())
-    };
-    if let Some(holder) = holder
-        && !differing.is_empty()
-    {
-        report.warn(format!("{holder} {}.\n  Whichever agent is active applies its settings to all backups, so keep them equal.", differing.join(" ")));
-    }
-    Ok(())
 }
 
 pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
@@ -210,7 +164,7 @@ pub(super) fn describe(
         rules => format!("keep {rules}, and delete the store's other backups"),
     };
     let deltas = match settings.get(Flag::DeltaEvery) {
-        Some(interval) if options.delta_every.is_some() => format!("every {interval}"),
+        Some(interval) if options.rules.delta_every.is_some() => format!("every {interval}"),
         _ => "off (for point-in-time recovery, pass --delta-every 10s)".to_owned(),
     };
     let in_words = |schedule: &Schedule| match schedule.expression() {
@@ -221,16 +175,16 @@ pub(super) fn describe(
         }
         expression => format!("{expression} ({})", zone(settings)),
     };
-    let drills = match &options.drill {
-        Some(drill) => format!(
+    let drills = match &options.rules.drills {
+        Some(schedule) => format!(
             "{}, with {}; each waits for the next backup",
-            in_words(&drill.schedule),
-            drill.binary.display()
+            in_words(schedule),
+            options.server_binary.display()
         ),
         None => "off (to test restores, pass --drill-schedule @weekly)".to_owned(),
     };
-    let next = options.schedule.next_delayed(Timestamp::now(), options.jitter)?;
+    let next = options.rules.schedule.next_delayed(Timestamp::now(), options.jitter)?;
     let next = next.to_zoned(local_time_zone()).strftime("%Y-%m-%d %H:%M %Z");
-    let schedule = format!("{}, next at {next}", in_words(&options.schedule));
+    let schedule = format!("{}, next at {next}", in_words(&options.rules.schedule));
     Ok([("Schedule", schedule), ("Retention", retention), ("Deltas", deltas), ("Drills", drills)])
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use clap::{Args, Command};
 use quorate_advice::{Flag, variable_of};
+use quorate_backup::cluster_policy::PolicySettings;
 use quorate_backup::error::{BackupError, Result};
 use quorate_context::connection::ConnectionFlags;
 use quorate_host::installation::ServiceSettings;
@@ -94,6 +95,18 @@ impl Settings {
     pub fn set_path(&mut self, flag: Flag, path: Option<&Path>) {
         let absolute = path.and_then(|path| std::path::absolute(path).ok());
         self.set(flag, absolute.unwrap_or_default().display().to_string());
+    }
+
+    /// Those that belong to the cluster's policy.
+    pub fn policy(&self) -> Result<PolicySettings> {
+        PolicySettings::of(self.0.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    }
+
+    /// Parses all settings, as the service will.
+    pub fn run(&self) -> Result<RunSettings> {
+        let mut run: RunSettings = self.parse()?;
+        run.declared = self.policy()?;
+        Ok(run)
     }
 
     /// Parses a group of flags from the settings, as the service will.

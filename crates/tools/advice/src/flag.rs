@@ -55,6 +55,7 @@ pub enum Flag {
     InsecureSkipTlsVerify,
     KeepDaily,
     KeepDeltas,
+    KeepDisputedDays,
     KeepHourly,
     KeepLast,
     KeepMonthly,

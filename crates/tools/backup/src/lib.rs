@@ -9,6 +9,7 @@
 //! retention   prunes backups and merges deltas
 //! backup      takes a backup or imports a snapshot file
 //! timeline    decides which history a backup or delta belongs to
+//! cluster_policy  the schedule, retention and encryption that the store holds for a cluster
 //! resolve     turns a restore target into a plan, and the plan into a snapshot file or a view of keys
 //! catalogue   what a store contains, including pins and quarantined backups
 //! snapshot    downloads, verifies and reads snapshot files
@@ -25,6 +26,7 @@
 
 pub mod backup;
 pub mod catalogue;
+pub mod cluster_policy;
 pub mod error;
 pub mod format;
 pub mod health;

@@ -22,11 +22,13 @@ use super::upload::{Packed, ReadBack, pack_snapshot, packed_path, upload, write_
 use crate::backup::import::ExternalSnapshot;
 use crate::backup::{included, local_member, v2_keys};
 use crate::catalogue::Catalogue;
+use crate::catalogue::succession::live_clusters;
+use crate::cluster_policy::admit;
 use crate::error::{BackupError, Result};
 use crate::format::manifest::{Manifest, Verdict};
 use crate::format::packing::{Compression, Packing};
 use crate::format::pin::Pin;
-use crate::format::timeline_name::selector;
+use crate::format::timeline_name::{cluster_of, selector};
 use crate::restore::rehearsal::reject_in_shared_store;
 use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, inspect_with_state, outline};
 use crate::store::{Replica, SnapshotStore};
@@ -99,7 +101,9 @@ async fn run(
         tokio::join!(Catalogue::read(store), local_member::describe(&survey));
     let catalogue = catalogue?;
     if let Some(state) = survey.states.first() {
-        reject_in_shared_store(&catalogue, &state.cluster_id.to_string(), &survey.members)?;
+        let cluster_id = state.cluster_id.to_string();
+        reject_in_shared_store(&catalogue, &cluster_id, &survey.members)?;
+        Box::pin(admit(store, &catalogue, &cluster_id, &options.packing.keys)).await?;
     }
     let v2_keys =
         v2_keys::describe(client.config(), &survey, &catalogue, options.ignores_v2_keys).await;
@@ -295,6 +299,7 @@ pub async fn store_snapshot(
     provenance: Provenance,
     options: &BackupOptions,
 ) -> Result<Manifest> {
+    admit(store, catalogue, cluster_of(&provenance.cluster_id), &options.packing.keys).await?;
     // Date the backup by its file, not by the current time. If it looked newer than the recovered cluster's backups,
     // both the old and the recovered cluster would count as live.
     let written = file.metadata().and_then(|metadata| metadata.modified());
@@ -314,6 +319,10 @@ pub async fn store_import(
     options: &BackupOptions,
     spool: &Path,
 ) -> Result<Manifest> {
+    // The file does not say whose data it has.
+    for timeline in live_clusters(catalogue) {
+        admit(store, catalogue, cluster_of(timeline), &options.packing.keys).await?;
+    }
     let ExternalSnapshot { file, content, manifest } = snapshot;
     let placement = place_file(catalogue, &manifest, &file, &content)?;
     pack_and_upload(manifest, placement, store, &file, options, spool).await

@@ -57,6 +57,8 @@ pub struct Catalogue {
     pub(super) leases: BTreeMap<String, Timestamp>,
     /// When each cluster's lease was last written, whatever it says.
     pub(super) leases_written_at: BTreeMap<String, Timestamp>,
+    /// The IDs of the clusters that have a policy.
+    pub(super) policies: BTreeSet<String>,
     /// The index of one of several stores that failed while this was read.
     pub(super) omitted_store: Option<usize>,
     pub(super) read_at: Timestamp,
@@ -82,6 +84,19 @@ impl Catalogue {
     /// True if the store has no objects of this agent, not even damaged ones.
     pub fn is_empty(&self) -> bool {
         self.backups.is_empty() && self.damaged.is_empty() && self.unfinished.is_empty()
+    }
+
+    /// Whether one of several stores failed while this was read.
+    pub fn is_partial(&self) -> bool {
+        self.omitted_store.is_some()
+    }
+
+    pub fn has_policy(&self, cluster_id: &str) -> bool {
+        self.policies.contains(cluster_id)
+    }
+
+    pub fn lease_written_at(&self, cluster_id: &str) -> Option<Timestamp> {
+        self.leases_written_at.get(cluster_id).copied()
     }
 
     pub fn read_at(&self) -> Timestamp {

@@ -22,7 +22,7 @@ use crate::format::import_facts::is_imported;
 use crate::format::lease::{Holder, lease_object};
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::format::pin::Pin;
-use crate::format::timeline_name::{cluster_of, number};
+use crate::format::timeline_name::{cluster_of, number, policy_object};
 use crate::store::{Replica, SnapshotStore, StoredObject, repeat_if_damaged, unreadable_directory};
 
 const CONCURRENT_READS: usize = 8;
@@ -143,6 +143,8 @@ impl Catalogue {
                 self.copies.extend(is_copy.then(|| source.to_owned()));
                 self.restores.extend(successors.into_iter().map(|new| (source.to_owned(), new)));
                 self.recoveries.extend(replaced_by.into_iter().map(|new| (source.to_owned(), new)));
+            } else if object.name == policy_object(directory) {
+                self.policies.insert(directory.to_owned());
             } else if object.name == lease_object(directory) {
                 self.leases_written_at.insert(directory.to_owned(), object.modified);
                 if has_several

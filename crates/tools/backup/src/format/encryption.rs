@@ -14,6 +14,8 @@ use crate::system::secret::read_text;
 
 /// The length of a [`key_id`].
 pub const KEY_ID_DIGITS: usize = 8;
+/// The value of `--encrypt-to` that chooses plaintext.
+pub const NO_ENCRYPTION: &str = "none";
 /// Public keys are truncated to this width, because post-quantum keys are 2,000 characters long.
 const KEY_WIDTH: usize = 62;
 
@@ -45,6 +47,8 @@ pub enum Recipient {
     PostQuantum(Box<age::pq::Recipient>),
     /// A private key that was passed by mistake. [`Keys::new`] rejects it, because clap's error would print it.
     Secret,
+    /// [`NO_ENCRYPTION`].
+    Nobody,
 }
 
 /// A secret key: `AGE-SECRET-KEY-…`.
@@ -80,6 +84,9 @@ impl FromStr for Recipient {
         if text.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
             return Ok(Self::Secret);
         }
+        if text.eq_ignore_ascii_case(NO_ENCRYPTION) {
+            return Ok(Self::Nobody);
+        }
         if let Ok(recipient) = text.parse() {
             return Ok(Self::Classic(recipient));
         }
@@ -102,23 +109,33 @@ impl Keys {
                 "Use the matching public key: `age-keygen -y FILE` prints it.",
             ));
         }
+        if recipients.len() > 1 && recipients.iter().any(|it| matches!(it, Recipient::Nobody)) {
+            return Err(BackupError::configuration(
+                "--encrypt-to: \"none\" cannot be combined with a key",
+                "Give either public keys, or none.",
+            ));
+        }
         let identities = identity_file.map_or_else(|| Ok(Vec::new()), read_identities)?;
         Ok(Self { recipients, identities: Arc::new(identities) })
     }
 
-    /// Without recipients, encrypts as an earlier backup was. `earlier` is empty if its release did not record them.
-    pub fn or_encrypting_to(&self, earlier: &[String]) -> Result<Self> {
-        if self.encrypts() {
-            return Ok(self.clone());
-        }
-        let names = if earlier.is_empty() { self.identities() } else { earlier.to_vec() };
+    /// Encrypts to those of a store's keys whose private key is here. The store's word is not enough for any other.
+    /// `known` is empty if the release that wrote the store did not record them.
+    pub fn encrypting_to_own_among(&self, known: &[String]) -> Result<Self> {
+        let mut names = self.identities();
+        names.retain(|name| known.is_empty() || known.contains(name));
         let recipients = names.iter().map(|name| name.parse()).collect::<Result<_>>()?;
         Ok(Self { recipients, ..self.clone() })
     }
 
     /// True if new backups are encrypted.
     pub fn encrypts(&self) -> bool {
-        !self.recipients.is_empty()
+        !self.recipients.is_empty() && !self.chooses_plaintext()
+    }
+
+    /// Whether the user has asked for no encryption, as opposed to giving no key.
+    pub fn chooses_plaintext(&self) -> bool {
+        matches!(self.recipients[..], [Recipient::Nobody])
     }
 
     /// The public keys that backups are encrypted to.
@@ -126,7 +143,7 @@ impl Keys {
         let name = |recipient: &Recipient| match recipient {
             Recipient::Classic(recipient) => Some(recipient.to_string()),
             Recipient::PostQuantum(recipient) => Some(recipient.to_string()),
-            Recipient::Secret => None,
+            Recipient::Secret | Recipient::Nobody => None,
         };
         self.recipients.iter().filter_map(name).collect()
     }
@@ -150,7 +167,7 @@ impl Keys {
         let recipients = self.recipients.iter().filter_map(|recipient| match recipient {
             Recipient::Classic(recipient) => Some(recipient as &dyn age::Recipient),
             Recipient::PostQuantum(recipient) => Some(recipient.as_ref()),
-            Recipient::Secret => None,
+            Recipient::Secret | Recipient::Nobody => None,
         });
         age::Encryptor::with_recipients(recipients).map_err(io::Error::other)?.wrap_output(output)
     }

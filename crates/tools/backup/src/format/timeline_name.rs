@@ -38,6 +38,11 @@ pub fn in_scope(timeline: &str, scope: Option<&str>) -> bool {
     scope.is_none_or(|scope| is_of(timeline, scope))
 }
 
+/// The policy belongs to the whole cluster, so it is in the directory of its first timeline.
+pub fn policy_object(cluster_id: &str) -> String {
+    format!("{cluster_id}/policy.json")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

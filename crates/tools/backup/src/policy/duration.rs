@@ -1,10 +1,39 @@
 //! The limits that backup settings add to [`quorate_input::duration`].
 
+use std::time::Duration;
+
 use jiff::SignedDuration;
 use quorate_input::{DurationError, duration};
 
 /// The limit of every timeout and interval. After a day, an unfinished backup counts as abandoned.
 pub const SECONDS_MAX: u64 = 86_400;
+
+/// Each interval costs requests to the cluster and the store.
+const DELTA_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// A period of zero is how gardener's etcd-backup-restore turns deltas off.
+pub fn is_off(value: &str) -> bool {
+    let value = value.trim();
+    ["off", "none", "0"].iter().any(|word| value.eq_ignore_ascii_case(word))
+        || parse_duration(value).is_ok_and(|period| period.is_zero())
+}
+
+/// `None` turns recording off.
+pub fn parse_delta_interval(text: &str) -> Result<Option<Duration>, String> {
+    if is_off(text) {
+        return Ok(None);
+    }
+    parse_at_least(DELTA_INTERVAL_MIN, text).map(Some)
+}
+
+pub fn parse_at_least(min: Duration, text: &str) -> Result<Duration, String> {
+    let interval = duration(text).map_err(|error| error.to_string())?;
+    if (min..=Duration::from_secs(SECONDS_MAX)).contains(&interval) {
+        Ok(interval)
+    } else {
+        Err(format!("must be between {min:?} and 24h"))
+    }
+}
 
 /// Parses a duration for arithmetic with timestamps.
 pub fn parse_duration(text: &str) -> Result<SignedDuration, DurationError> {

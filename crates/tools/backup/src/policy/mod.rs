@@ -5,7 +5,10 @@ pub mod quota;
 mod retention;
 mod schedule;
 
-pub use duration::{SECONDS_MAX, parse_duration, parse_seconds, parse_with_unit};
+pub use duration::{
+    SECONDS_MAX, is_off, parse_at_least, parse_delta_interval, parse_duration, parse_seconds,
+    parse_with_unit,
+};
 pub use retention::{
     Decision, Reason, RetentionCandidate, RetentionPolicy, plan_retention, retention_reference,
 };

@@ -13,6 +13,7 @@ use std::fmt;
 
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
+use quorate_input::DurationError;
 use serde::Serialize;
 
 use super::duration::parse_with_unit;
@@ -38,8 +39,9 @@ pub struct RetentionPolicy {
     #[arg(long, env = "QUORATE_BACKUP_KEEP_MONTHLY", default_value_t = 0, value_name = "N")]
     pub keep_monthly: u32,
     /// Keep all backups newer than this, for example "36h" or "7d 12h"
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_WITHIN", value_name = "DURATION", value_parser = parse_with_unit)]
-    pub keep_within: Option<SignedDuration>,
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_WITHIN", value_name = "DURATION", default_value = "off", value_parser = parse_within)]
+    // With the full path, clap leaves it to the parser to return `None`.
+    pub keep_within: std::option::Option<SignedDuration>,
     /// Days to keep a backup that failed the cross-check with other members, for investigation
     #[arg(long, env = "QUORATE_BACKUP_KEEP_DISPUTED_DAYS", default_value_t = 30, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(..=quorate_input::DAYS_MAX))]
@@ -47,14 +49,42 @@ pub struct RetentionPolicy {
     /// How long to keep deltas (--delta-every). This is the window for point-in-time restore
     #[arg(long, env = "QUORATE_BACKUP_KEEP_DELTAS", value_name = "DURATION", default_value = "7d", value_parser = parse_with_unit)]
     pub keep_deltas: Option<SignedDuration>,
+    /// Nothing that was stored until then is deleted.
+    #[arg(skip)]
+    pub keep_before: Option<Timestamp>,
+}
+
+fn parse_within(text: &str) -> Result<Option<SignedDuration>, DurationError> {
+    if text.trim().eq_ignore_ascii_case("off") {
+        return Ok(None);
+    }
+    parse_with_unit(text).map(Some)
 }
 
 impl RetentionPolicy {
     /// True if no keep rule is set, which usually means a forgotten flag.
     pub fn is_empty(&self) -> bool {
-        let Self { keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, .. } = self;
-        let counts = [keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly];
-        counts.iter().all(|count| **count == 0) && self.keep_within.is_none()
+        self.counts() == [0; 5] && self.keep_within.is_none()
+    }
+
+    fn counts(&self) -> [u32; 5] {
+        [self.keep_last, self.keep_hourly, self.keep_daily, self.keep_weekly, self.keep_monthly]
+    }
+
+    /// Whether each rule keeps at least as much as that of `other`. An empty policy prunes nothing.
+    pub fn keeps_all_of(&self, other: &Self) -> bool {
+        (self.is_empty() || !other.is_empty())
+            && self.counts().iter().zip(other.counts()).all(|(own, theirs)| *own >= theirs)
+            && self.keep_within >= other.keep_within
+            && self.keep_deltas >= other.keep_deltas
+            && self.keep_disputed_days >= other.keep_disputed_days
+    }
+
+    /// With the keep rules of one store's URL, if it has any.
+    #[must_use]
+    pub fn with_keep_rules_of(&self, store: Option<&Self>) -> Self {
+        let Self { keep_disputed_days, keep_deltas, keep_before, .. } = *self;
+        Self { keep_disputed_days, keep_deltas, keep_before, ..store.unwrap_or(self).clone() }
     }
 }
 
@@ -98,6 +128,8 @@ pub enum Reason {
     KeyLoss,
     /// The cluster's newest valid backup, which is never deleted.
     Newest,
+    /// Taken under rules that the store does not record.
+    BeforePolicy,
     /// Dated in the future.
     Future,
     /// Disputed, and kept as evidence.
@@ -121,6 +153,9 @@ impl fmt::Display for Reason {
             Self::Pinned => f.write_str("pinned"),
             Self::KeyLoss => f.write_str("pinned: taken before the cluster lost most of its keys"),
             Self::Newest => f.write_str("newest backup"),
+            Self::BeforePolicy => {
+                f.write_str("taken under unknown rules: kept until a keep rule is set")
+            }
             Self::Future => f.write_str("dated in the future: check the clocks"),
             Self::Evidence => f.write_str("disputed: kept as evidence"),
             Self::Unwanted => f.write_str("no rule keeps it"),
@@ -203,7 +238,11 @@ fn decide_series(
         if reasons.is_empty() {
             reasons.push(Reason::Unwanted);
         }
-        let keep = !matches!(reasons[..], [Reason::Unwanted | Reason::DisputedExpired]);
+        let mut keep = !matches!(reasons[..], [Reason::Unwanted | Reason::DisputedExpired]);
+        if !keep && Some(backup.taken_at) <= policy.keep_before {
+            keep = true;
+            reasons = vec![Reason::BeforePolicy];
+        }
         let RetentionCandidate { id, cluster_id, taken_at, .. } = (*backup).clone();
         decisions.push(Decision { id, cluster_id, taken_at, keep, reasons });
     }

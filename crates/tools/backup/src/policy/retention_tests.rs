@@ -107,7 +107,7 @@ fn any_policy() -> impl Strategy<Value = RetentionPolicy> {
             keep_monthly: monthly,
             keep_within: within,
             keep_disputed_days: 7,
-            keep_deltas: None,
+            ..RetentionPolicy::default()
         },
     )
 }

@@ -65,6 +65,8 @@ fn standard_field(field: &str, max: u8) -> String {
 }
 
 impl Schedule {
+    pub const HOURLY: &str = "0 * * * *";
+
     /// Parses five fields (minute first) or six (second first), or a name such as `@daily`; days of the week are
     /// 0 or 7 for Sunday, as in Vixie cron. `zone` is an IANA name, `UTC` or `local`.
     ///

@@ -34,6 +34,17 @@ pub struct PrunePlan {
     unfinished_before: Timestamp,
 }
 
+impl PrunePlan {
+    /// Adds the plan for other clusters of the same store.
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.decisions.extend(other.decisions);
+        self.abandoned.extend(other.abandoned);
+        self.deltas.extend(other.deltas);
+        self
+    }
+}
+
 /// An expired backup that Object Lock still protects.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Locked {
@@ -80,7 +91,7 @@ pub fn plan_prune(
         let Some(age) = policy.keep_deltas else { break };
         let reference = reference_time(&series, timeline, age, now);
         let cutoff = reference.checked_sub(age).unwrap_or(Timestamp::MIN);
-        let mut delta_plan = plan_deltas(catalogue, timeline, cutoff);
+        let mut delta_plan = plan_deltas(catalogue, timeline, cutoff, policy.keep_before);
         // After a gap between backups, `reference` stays in the past until enough backups follow the gap. Keep the
         // backups after it, or it would never advance, and the old deltas would never expire.
         if reference < now && catalogue.deltas().any(|delta| now.duration_since(delta.until) > age)
@@ -197,7 +208,12 @@ struct DeltaPlan {
 }
 
 /// Keeps what the resolver needs for any time from `cutoff` on, for the newest state, and for pins.
-fn plan_deltas(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> DeltaPlan {
+fn plan_deltas(
+    catalogue: &Catalogue,
+    timeline: &str,
+    cutoff: Timestamp,
+    keep_before: Option<Timestamp>,
+) -> DeltaPlan {
     let scope = selector(timeline);
     let plan = |target| resolve(catalogue, Some(&scope), &target).ok();
     let cutoff_base = plan(Target::Time(cutoff)).map(|plan| plan.base.snapshot.revision);
@@ -224,6 +240,7 @@ fn plan_deltas(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Delt
     ranges.extend(pinned_ranges(catalogue, timeline));
     let expired = catalogue
         .deltas_of(timeline)
+        .filter(|delta| Some(delta.until) > keep_before)
         .filter(|delta| delta.until < cutoff && !is_in(delta, &ranges));
     DeltaPlan { bases, expired: expired.map(|delta| delta.object.clone()).collect() }
 }

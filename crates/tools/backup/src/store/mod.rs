@@ -21,7 +21,9 @@ pub use download::{Cache, Checksum, repeat_if_damaged};
 pub use generations::VERSIONS_MAX;
 pub use location::{StoreLocation, open_store};
 pub use multi_store::MultiStore;
-pub use options::{AccessKeys, LockMode, ObjectLock, S3Checksum, S3Options, STORE_TIMEOUT};
+pub use options::{
+    AccessKeys, LOCK_DAYS_MAX, LockMode, ObjectLock, S3Checksum, S3Options, STORE_TIMEOUT,
+};
 pub use s3::{AwsSettings, DETAILS, FoundKeys, KeyOrigin, S3Store, http_client};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{

@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use tokio::sync::mpsc;
 
 use super::availability::{healthy_first, while_responsive};
+use super::options::ObjectLock;
 use super::snapshot_store::{ObjectFacts, Replica, SnapshotStore, StoredObject};
 use crate::error::{BackupError, Result};
 use crate::store::Cache;
@@ -176,6 +177,10 @@ impl SnapshotStore for MultiStore {
 
     async fn delete(&self, name: &str) -> Result<()> {
         every!(self, store => store.delete(name))
+    }
+
+    fn require_lock(&self, lock: Option<ObjectLock>) {
+        self.stores().for_each(|store| store.require_lock(lock));
     }
 
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {

@@ -44,6 +44,9 @@ pub struct S3Options {
     pub query: String,
     /// The Object Lock to set on every backup.
     pub lock: Option<ObjectLock>,
+    /// From the store's URL. These two override the cluster's policy.
+    pub own_lock_days: Option<u32>,
+    pub own_lock_mode: Option<LockMode>,
     /// Timeout for a store that does not respond. A transfer that makes progress may take longer.
     pub timeout: Duration,
 }
@@ -66,6 +69,8 @@ impl Default for S3Options {
             key_origin: None,
             query: String::new(),
             lock: None,
+            own_lock_days: None,
+            own_lock_mode: None,
             timeout: STORE_TIMEOUT,
         }
     }
@@ -98,7 +103,10 @@ pub enum S3Checksum {
     None,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+/// The longest lock that S3 accepts.
+pub const LOCK_DAYS_MAX: u32 = 36_500;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum LockMode {
     /// Credentials with `s3:BypassGovernanceRetention` can remove the lock
     #[default]

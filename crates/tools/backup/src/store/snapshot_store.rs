@@ -11,6 +11,7 @@ use quorate_advice::Flag;
 use tokio::sync::mpsc;
 
 use super::download::{self, Cache};
+use super::options::ObjectLock;
 use crate::error::{BackupError, Result};
 use crate::policy::RetentionPolicy;
 
@@ -70,15 +71,6 @@ pub struct Replica {
 impl Replica {
     pub fn new(store: Arc<dyn SnapshotStore>, keep: Option<RetentionPolicy>) -> Self {
         Self { store, keep, unavailable: Arc::default(), omissions: Arc::default() }
-    }
-
-    /// The effective retention policy of this store.
-    pub fn retention(&self, common: &RetentionPolicy) -> RetentionPolicy {
-        let RetentionPolicy { keep_disputed_days, keep_deltas, .. } = *common;
-        match &self.keep {
-            Some(own) => RetentionPolicy { keep_disputed_days, keep_deltas, ..own.clone() },
-            None => common.clone(),
-        }
     }
 }
 
@@ -161,6 +153,9 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
 
     /// Removes an object. A missing object is not an error.
     async fn delete(&self, name: &str) -> Result<()>;
+
+    /// Locks later backups at least this well, unless the store's URL says otherwise.
+    fn require_lock(&self, _lock: Option<ObjectLock>) {}
 
     /// When the object's lock expires. `None` if it is not locked.
     async fn locked_until(&self, _name: &str) -> Result<Option<Timestamp>> {

@@ -112,7 +112,6 @@ impl StoreSpec {
     pub fn s3_options(&self, common: &S3Options) -> Result<S3Options> {
         let mut s3 = S3Options { query: self.query(), ..common.clone() };
         let (mut id_file, mut secret_file) = s3.key_files.take().unzip();
-        let (mut lock_days, mut lock_mode) = s3.lock.map(|lock| (lock.days, lock.mode)).unzip();
         for (name, value) in &self.options {
             let text = || Some(value.clone());
             match name.as_str() {
@@ -125,14 +124,15 @@ impl StoreSpec {
                 "cacert" => s3.ca_file = Some(value.into()),
                 "access-key-id-file" => id_file = Some(PathBuf::from(value)),
                 "secret-access-key-file" => secret_file = Some(PathBuf::from(value)),
-                "object-lock-days" => lock_days = Some(parsed(name, value)?),
-                "object-lock-mode" => lock_mode = Some(parsed_enum(name, value)?),
+                "object-lock-days" => s3.own_lock_days = Some(parsed(name, value)?),
+                "object-lock-mode" => s3.own_lock_mode = Some(parsed_enum(name, value)?),
                 _ => {}
             }
         }
         // Zero days disables the lock for this store.
-        let lock = lock_days.filter(|days| *days > 0);
-        s3.lock = lock.map(|days| ObjectLock { days, mode: lock_mode.unwrap_or_default() });
+        let days = s3.own_lock_days.or(s3.lock.map(|lock| lock.days)).filter(|days| *days > 0);
+        let mode = s3.own_lock_mode.or(s3.lock.map(|lock| lock.mode)).unwrap_or_default();
+        s3.lock = days.map(|days| ObjectLock { days, mode });
         s3.key_files = id_file.zip(secret_file);
         if self.has_option("access-key-id-file") {
             s3.typed_keys = None;
@@ -170,6 +170,14 @@ impl StoreSpec {
         let query = Vec::from_iter(options).join("&");
         let separator = if query.is_empty() { "" } else { "?" };
         format!("{separator}{query}")
+    }
+
+    /// The keep rules in the URL, sorted, as a query.
+    pub fn keep_options(&self) -> Option<String> {
+        let rules = self.options.iter().filter(|(name, _)| name.starts_with("keep-"));
+        let mut rules = Vec::from_iter(rules.map(|(name, value)| format!("{name}={value}")));
+        rules.sort();
+        (!rules.is_empty()).then(|| rules.join("&"))
     }
 
     /// This store's own retention policy, if any.

@@ -12,11 +12,11 @@ use quorate_advice::progress::report_step;
 use quorate_backup::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::takeover::{LogPosition, Takeover, TakeoverState};
+use quorate_backup::cluster_policy::{Encryption, Policy};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Source;
 use quorate_backup::format::packing::Packing;
-use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::SnapshotStore;
 
 use super::Step;
@@ -79,7 +79,10 @@ pub fn take_first_backup(workspace: &Workspace) -> Option<Step<'_>> {
         async move {
             record_succession(workspace, store).await?;
             let client = workspace.first_client().await?;
-            let options = options(workspace, &Catalogue::read(store).await?, ReadBack::Head)?;
+            let catalogue = Catalogue::read(store).await?;
+            let Some(options) = options(workspace, store, &catalogue, ReadBack::Head).await? else {
+                return Ok(report_no_key("no backup is taken yet"));
+            };
             let manifest = take(&client, store, &options).await?;
             match manifest.is_valid_backup() {
                 true => Ok(format!("backup {}", manifest.id)),
@@ -156,8 +159,10 @@ impl<'a> SurvivorExport<'a> {
         };
         let members = survivor.members.clone();
         let provenance = Provenance { cluster_id, source, members, alarms: Vec::new() };
-        let (file, options) =
-            (workspace.snapshot(), options(workspace, &catalogue, ReadBack::Full)?);
+        let Some(options) = options(workspace, store, &catalogue, ReadBack::Full).await? else {
+            return Ok(report_no_key("the survivor's data is not stored"));
+        };
+        let file = workspace.snapshot();
         let stored =
             store_snapshot(store, &catalogue, (&file, content), provenance, &options).await?;
         Ok(format!("stored as backup {}", stored.id))
@@ -173,22 +178,33 @@ fn suggest_no_store(error: impl Into<RecoveryError>) -> RecoveryError {
     error
 }
 
+fn report_no_key(result: &str) -> String {
+    let text = format!("{result}: the store is encrypted, and this host has no --encrypt-to");
+    report_step(&format!("  {text}"));
+    text
+}
+
 /// A host without the service has no `--encrypt-to`, and must not store in the clear what the cluster's backups encrypt.
-fn options(
+/// `None` if it has no private key either.
+async fn options(
     workspace: &Workspace,
+    store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     read_back: ReadBack,
-) -> Result<BackupOptions> {
+) -> Result<Option<BackupOptions>> {
     let spool_dir = workspace.directory.clone();
-    let own = catalogue.current_timeline(workspace.old_cluster_id());
-    let timeline = own.or_else(|| select_timeline(catalogue, None).ok());
-    let previous = timeline.and_then(|timeline| catalogue.newest_of(timeline));
-    let keys = match previous.and_then(|backup| backup.snapshot.recipients()) {
-        Some(recipients) => workspace.keys.or_encrypting_to(recipients)?,
-        None => workspace.keys.clone(),
-    };
+    let policy = Policy::read(store, catalogue, workspace.old_cluster_id()).await?;
+    let mut keys = workspace.keys.clone();
+    if let Encryption::Keys(known) = policy.encryption()
+        && !keys.encrypts()
+    {
+        keys = keys.encrypting_to_own_among(&known)?;
+        if !keys.encrypts() {
+            return Ok(None);
+        }
+    }
     let packing = Packing { keys, ..Packing::default() };
-    Ok(BackupOptions {
+    Ok(Some(BackupOptions {
         spool_dir,
         read_back,
         packing,
@@ -196,7 +212,7 @@ fn options(
         ignores_v2_keys: false,
         pins: false,
         expects_new_timeline: true,
-    })
+    }))
 }
 
 /// A copy is recorded as such, and does not start otherwise: it could be taken for the successor. Any other cluster starts

@@ -17,10 +17,10 @@ use tokio::sync::mpsc;
 use super::bucket::{Bucket, Detail, Overwrite, Version};
 use super::name::{generation_name, generation_prefix, has_generations, parse_generation};
 use crate::error::{BackupError, Result, StoreCause};
-use crate::store::Cache;
 use crate::store::snapshot_store::{
     ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
 };
+use crate::store::{Cache, ObjectLock};
 
 /// A generation is full at this many versions. Simultaneous writes count as one, so this leaves three uncoordinated
 /// agents below 1,000.
@@ -301,6 +301,10 @@ impl<B: Bucket> SnapshotStore for GenerationalStore<B> {
     async fn delete(&self, name: &str) -> Result<()> {
         debug_assert!(!has_generations(name), "a later generation of {name} would remain");
         self.bucket.delete(name).await
+    }
+
+    fn require_lock(&self, lock: Option<ObjectLock>) {
+        self.bucket.require_lock(lock);
     }
 
     async fn locked_until(&self, name: &str) -> Result<Option<Timestamp>> {

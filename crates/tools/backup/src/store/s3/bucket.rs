@@ -9,10 +9,11 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
+use tokio::sync::watch;
 
 use super::client::{Connection, Names, connect};
 use crate::error::{BackupError, Result};
-use crate::store::options::S3Options;
+use crate::store::options::{ObjectLock, S3Options};
 use crate::store::snapshot_store::{RequiredSetting, StoredObject, check_name};
 
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct S3Store {
     /// Set once the store has rejected the automatic checksum header.
     pub(super) rejects_checksums: Arc<AtomicBool>,
     pub(super) rejects_preconditions: Arc<AtomicBool>,
+    /// That of the cluster's policy.
+    pub(super) required_lock: watch::Sender<Option<ObjectLock>>,
     pub(super) hidden: Arc<HiddenVersions>,
 }
 
@@ -73,6 +76,7 @@ impl S3Store {
             corrections,
             rejects_checksums: Arc::default(),
             rejects_preconditions: Arc::default(),
+            required_lock: watch::Sender::default(),
             hidden: Arc::default(),
         })
     }

@@ -23,6 +23,14 @@ impl ObjectLock {
 }
 
 impl S3Store {
+    /// The lock for a backup that is uploaded now.
+    pub(super) fn lock(&self) -> Option<ObjectLock> {
+        let asked = [self.options.lock, *self.required_lock.borrow()].into_iter().flatten();
+        let days = self.options.own_lock_days.or(asked.clone().map(|lock| lock.days).max())?;
+        let mode = self.options.own_lock_mode.or(asked.map(|lock| lock.mode).max())?;
+        (days > 0).then_some(ObjectLock { days, mode })
+    }
+
     /// When the object's lock expires, if these credentials may read it.
     pub(super) async fn lock_of(&self, key: &str) -> Result<Option<Timestamp>> {
         if let Some(end) = self.hidden.lock_end_of(key) {
@@ -41,7 +49,7 @@ impl S3Store {
 
     /// Warns if an object that should be locked is not.
     pub(super) async fn check_lock(&self, key: &str) {
-        if self.options.lock.is_some() && matches!(self.lock_of(key).await, Ok(None)) {
+        if self.lock().is_some() && matches!(self.lock_of(key).await, Ok(None)) {
             tracing::warn!(
                 %key,
                 "the store shows no lock for this object: either it ignored --object-lock-days, or this key lacks \

@@ -20,12 +20,12 @@ use super::listing::archive_class;
 use super::upload::{Precondition, Upload};
 use crate::error::Result;
 use crate::format::backup_id::{ObjectKind, object_kind};
-use crate::store::Cache;
 use crate::store::generations::{Bucket, Detail};
 use crate::store::search::find_stores;
 use crate::store::snapshot_store::{
     ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
 };
+use crate::store::{Cache, ObjectLock};
 
 /// Delay before resuming a broken download. It grows while no data arrives.
 const RESUME_PAUSE: Duration = Duration::from_millis(500);
@@ -158,6 +158,10 @@ impl SnapshotStore for S3Store {
         let request = self.client.delete_object().bucket(&self.bucket).key(&key);
         request.send().await.map_err(|error| self.error(Action::Delete, &error))?;
         Ok(())
+    }
+
+    fn require_lock(&self, lock: Option<ObjectLock>) {
+        self.required_lock.send_replace(lock);
     }
 
     async fn locked_until(&self, name: &str) -> Result<Option<Timestamp>> {

@@ -136,7 +136,7 @@ impl S3Store {
     }
 
     fn lock_headers(&self, should_lock: bool) -> (Option<ObjectLockMode>, Option<DateTime>) {
-        self.options.lock.filter(|_| should_lock).map(ObjectLock::header).unzip()
+        self.lock().filter(|_| should_lock).map(ObjectLock::header).unzip()
     }
 
     /// Object Lock requires a checksum, even if only the bucket's default retention asks for a lock.
