@@ -1,20 +1,20 @@
-//! Builds the latest release's server from this repository's history, for the upgrade test.
+//! Builds the latest release's programs from this repository's history, for the upgrade tests.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use testbed::{LATEST_RELEASE, released_server_dir};
+use testbed::{LATEST_RELEASE, released_dir};
 
 use crate::{reference, repo};
 
 /// Enables the features of dev-dependencies in that release, like [`repo::WITH_TEST_FEATURES`].
 const SELECTION: &[&str] = &["--workspace", "--test", "launcher"];
 
-/// Builds the server unless it is cached, and links it to where the test expects it.
-pub fn ensure() -> Result<()> {
-    let cached = repo::cache_dir().join("released").join(LATEST_RELEASE);
+/// Builds the program unless it is cached, and links it to where the tests expect it.
+pub fn ensure(program: &str) -> Result<()> {
+    let cached = repo::cache_dir().join("released").join(format!("{program}-{LATEST_RELEASE}"));
     if !cached.exists() {
         reference::replace(&cached, |fresh| {
             let home = tempfile::tempdir_in(repo::target_dir())?;
@@ -24,11 +24,11 @@ pub fn ensure() -> Result<()> {
             repo::run(git.arg(&archive))?;
             repo::run(Command::new("tar").arg("-xf").arg(&archive).current_dir(&home))?;
             use_todays_profiles(&home.path().join("source/Cargo.toml"))?;
-            let server = repo::build_copy(home.path(), "quorate-server", SELECTION)?;
-            Ok(fs::copy(server, fresh.join("quorate-server")).map(drop)?)
+            let built = repo::build_copy(home.path(), program, SELECTION)?;
+            Ok(fs::copy(built, fresh.join(program)).map(drop)?)
         })?;
     }
-    reference::symlink(&cached, &released_server_dir())
+    reference::symlink(&cached, &released_dir(program))
 }
 
 /// With other profiles, the release would share no compiled dependency with this checkout.

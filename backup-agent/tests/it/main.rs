@@ -38,6 +38,7 @@ mod pods;
 mod point_in_time;
 mod point_in_time_after_failure;
 mod point_in_time_edge_cases;
+mod policy;
 mod printed_commands;
 mod privacy;
 mod progress;

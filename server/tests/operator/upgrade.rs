@@ -122,7 +122,7 @@ async fn restart_with_snapshot(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn a_cluster_upgrades_one_member_at_a_time_under_load() {
-    let latest = || testbed::released_server_dir().join("quorate-server").into();
+    let latest = || testbed::released_dir("quorate-server").join("quorate-server").into();
     let old = std::env::var_os("QUORATE_TEST_OLD_SERVER").unwrap_or_else(latest);
     let (old, new, dir) = (Path::new(&old), programs::server(), tempfile::tempdir().unwrap());
     let mut cluster = Cluster::launch(old, dir.path(), 3, &FLAGS);

@@ -45,7 +45,7 @@ pub use printed::Printed;
 pub use process::Process;
 pub use reference::{
     LATEST_RELEASE, Version, both_servers, reference, reference_by_name, reference_home,
-    released_server_dir,
+    released_dir,
 };
 pub use repository::repository;
 pub use usage::Usage;

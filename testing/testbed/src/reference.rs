@@ -82,9 +82,9 @@ pub fn both_servers() -> [(&'static str, PathBuf); 2] {
 /// The commit of Quorate's latest release.
 pub const LATEST_RELEASE: &str = "114fa879";
 
-/// The directory with that release's `quorate-server`, which `cargo xtask test` builds when a test needs it.
-pub fn released_server_dir() -> PathBuf {
-    reference_home().join(format!("quorate-{LATEST_RELEASE}"))
+/// The directory with that release's `program`, which `cargo xtask test` builds when a test needs it.
+pub fn released_dir(program: &str) -> PathBuf {
+    reference_home().join(format!("released-{program}-{LATEST_RELEASE}"))
 }
 
 /// The directory with etcd and the other third-party test binaries.

@@ -21,7 +21,8 @@ pub enum Need {
     EtcdSuites,
     Fuzzers,
     PlantedBugs,
-    ReleasedServer,
+    /// A program of the latest release.
+    Released(&'static str),
     PackageTrial,
     /// The tools of `cargo xtask check --policies`.
     Policies,
@@ -79,6 +80,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("backup-agent/it", &["monitoring::files::the_chart"], &[Need::Hosts]),
     ("backup-agent/it", &["planted_faults::a_power_loss"], &[STRACE]),
     ("backup-agent/it", &["pods::"], &[Need::Root]),
+    ("backup-agent/it", &["policy::generated::with_released"], &[Need::Released("quorate")]),
     ("backup-agent/it", &["standard_tools::"], &[AGE, ZSTD]),
     ("cluster/lib", &["audit::certificates::tests::only_the_newest"], &[OPENSSL]),
     ("cli/demo_bare", &["an_empty_root"], &[Need::Root]),
@@ -131,7 +133,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("server/operator", &["ipv6::"], &[Need::Root, Need::S3Server]),
     ("server/operator", &["resolvers::", "socket_options::", "spellings::"], &[Need::Root]),
     ("server/operator", &["serving_threads::a_hung_disk"], &[STRACE, Need::Root]),
-    ("server/operator", &["upgrade::a_cluster_upgrades"], &[Need::ReleasedServer]),
+    ("server/operator", &["upgrade::a_cluster_upgrades"], &[Need::Released("quorate-server")]),
     ("server/takeover", &["interrupted::a_full_disk"], &[Need::Root]),
     ("tui/terminal", &[""], &[TMUX]),
     ("tui/terminal", &["daily_tasks::"], &[Need::Hosts, STRACE]),

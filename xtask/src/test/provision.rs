@@ -98,8 +98,8 @@ fn describe(need: Need) -> Option<String> {
         Need::PlantedBugs => {
             "a simulator with planted bugs (a cargo build of a few minutes)".into()
         }
-        Need::ReleasedServer => {
-            "the latest release's server (a cargo build of a few minutes)".into()
+        Need::Released(program) => {
+            format!("the latest release's {program} (a cargo build of a few minutes)")
         }
         Need::Policies => "cargo-deny and actionlint (from conda-forge)".into(),
         Need::PackageTrial => {
@@ -134,7 +134,7 @@ fn meet(need: Need) -> Result<(), Obstacle> {
         Need::EtcdSuites => (etcd_suites::prepare(), &["go"]),
         Need::Fuzzers => (fuzz::build().map(drop), &[]),
         Need::PlantedBugs => (simulate::build_planted(false).map(drop), &[]),
-        Need::ReleasedServer => (released::ensure(), &[]),
+        Need::Released(program) => (released::ensure(program), &[]),
         Need::Policies => (check::install_policy_tools().map(drop), &["micromamba"]),
         Need::PackageTrial => (release::prepare_trial().map(drop), &["apt-get", "micromamba"]),
         Need::Client(client) => (clients::ensure(client, false), &[clients::toolchain(client)]),

@@ -1,7 +1,7 @@
 //! Runs `quorate` to completion.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
@@ -13,6 +13,8 @@ use super::{BUCKET, Cluster, Hook, S3Server, credentials, server_binary, text};
 /// Arguments and environment for the binary.
 #[derive(Clone, Default)]
 pub struct Agent {
+    /// `None` is today's.
+    program: Option<PathBuf>,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
 }
@@ -41,6 +43,11 @@ impl Agent {
     /// Keeps only the environment, for tests that pass their own stores.
     pub fn without_store(&self) -> Self {
         Self { arguments: Vec::new(), ..self.clone() }
+    }
+
+    /// Runs the latest release's program.
+    pub fn released(&self) -> Self {
+        Self { program: Some(testbed::released_dir("quorate").join("quorate")), ..self.clone() }
     }
 
     /// Adds a variable to the program's environment.
@@ -110,7 +117,7 @@ impl Agent {
 
     /// The command, not started yet.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(programs::quorate());
+        let mut command = Command::new(self.program.as_deref().unwrap_or(programs::quorate()));
         // The agent must not find the member or the backup service of the host that runs the tests.
         command.env("QUORATE_HOST_ROOT", "/nonexistent").env("PATH", programs::path());
         command.args(arguments).args(&self.arguments).envs(self.environment.clone());

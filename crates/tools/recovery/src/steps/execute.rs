@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_advice::progress::{self, report_step};
 
 use super::Step;
+use super::step::SKIPPED;
 use crate::error::Result;
 use crate::journal::{Journal, Progress};
 
@@ -49,6 +50,7 @@ pub async fn execute(
         };
         note(Progress::Checked, &found)?;
         match step.brief {
+            _ if found.starts_with(SKIPPED) => report_step(&format!("  ! {found}")),
             _ if is_verbose => report_step(&format!("      checked: {found}")),
             Some(brief) => report_step(&format!("  ✓ {}", brief.replace("{}", &found))),
             None => {}

@@ -6,6 +6,9 @@ use serde::Serialize;
 use crate::error::Result;
 use crate::journal::StepId;
 
+/// Starts the result of an optional step that could not do its work. The rest says why.
+pub(super) const SKIPPED: &str = "skipped ";
+
 /// A step as the plan shows it.
 #[derive(Clone, Debug, Serialize)]
 pub struct PlannedStep {

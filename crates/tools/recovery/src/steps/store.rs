@@ -20,6 +20,7 @@ use quorate_backup::format::packing::Packing;
 use quorate_backup::store::SnapshotStore;
 
 use super::Step;
+use super::step::SKIPPED;
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{Inventory, SurvivorFacts, id_text};
 use crate::journal::StepId;
@@ -81,7 +82,7 @@ pub fn take_first_backup(workspace: &Workspace) -> Option<Step<'_>> {
             let client = workspace.first_client().await?;
             let catalogue = Catalogue::read(store).await?;
             let Some(options) = options(workspace, store, &catalogue, ReadBack::Head).await? else {
-                return Ok(report_no_key("no backup is taken yet"));
+                return Ok(no_key_for("the first backup"));
             };
             let manifest = take(&client, store, &options).await?;
             match manifest.is_valid_backup() {
@@ -160,7 +161,7 @@ impl<'a> SurvivorExport<'a> {
         let members = survivor.members.clone();
         let provenance = Provenance { cluster_id, source, members, alarms: Vec::new() };
         let Some(options) = options(workspace, store, &catalogue, ReadBack::Full).await? else {
-            return Ok(report_no_key("the survivor's data is not stored"));
+            return Ok(no_key_for("storing the survivor's data"));
         };
         let file = workspace.snapshot();
         let stored =
@@ -178,10 +179,8 @@ fn suggest_no_store(error: impl Into<RecoveryError>) -> RecoveryError {
     error
 }
 
-fn report_no_key(result: &str) -> String {
-    let text = format!("{result}: the store is encrypted, and this host has no --encrypt-to");
-    report_step(&format!("  {text}"));
-    text
+fn no_key_for(what: &str) -> String {
+    format!("{SKIPPED}{what}: the store is encrypted, and this host has no key")
 }
 
 /// A host without the service has no `--encrypt-to`, and must not store in the clear what the cluster's backups encrypt.

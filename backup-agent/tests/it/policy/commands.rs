@@ -1,0 +1,56 @@
+//! Commands that write or prune follow the policy.
+
+use super::site::{Site, start};
+use crate::support::{Agent, text};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_encrypted_backup_keeps_plaintext_out() {
+    let site = Site::start().await;
+    let Site { stage, key } = &site;
+    stage.agent.with("--encrypt-to", key).back_up().await;
+    let file = stage.path("saved.db");
+    stage.cluster.save(&file);
+    stage.agent.backup(&["now"]).await.fails_with(7, "--encrypt-to none");
+    stage.agent.backup(&["run", "--runs", "1", "--schedule", "@every 1s"]).await.fails(7);
+    stage.store.backup(&["import", text(&file)]).await.fails_with(7, "no key is given");
+    assert!(site.plaintext().is_empty());
+
+    stage.agent.backup(&["now", "--encrypt-to", "none"]).await.ok();
+    assert_eq!(site.plaintext().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_stale_choice_nor_a_copy_brings_plaintext_in() {
+    let site = Site::start().await;
+    let Site { stage, key } = &site;
+    let plain = Agent::with_directory(&stage.path("plain"));
+    plain.at(&stage.cluster).back_up().await;
+    let agent = start(&site.host("a"), &format!("--encrypt-to {key}"));
+    agent.until_healthy("active").await;
+    agent.stop().await;
+
+    stage.agent.backup(&["now", "--encrypt-to", "none"]).await.fails_with(7, "in setup");
+    let both = plain.with("--store", text(&stage.store_dir));
+    let copied = both.backup(&["copy"]).await.ok();
+    assert!(copied.stderr.contains("takes only encrypted backups"), "{}", copied.stderr);
+    assert!(site.plaintext().is_empty());
+    // The other store now has the policy too.
+    plain.at(&stage.cluster).backup(&["now", "--encrypt-to", "none"]).await.fails(7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_deletes_what_the_policy_keeps_only_on_request() {
+    let site = Site::start().await;
+    let agent = start(&site.host("a"), "--keep-within 90d");
+    site.wait_for_two_backups().await;
+    agent.stop().await;
+    let kept = site.ids().await;
+
+    let store = &site.stage.store;
+    let stale = store.with_variable("QUORATE_BACKUP_KEEP_WITHIN", "1ms");
+    stale.backup(&["prune"]).await.ok();
+    store.backup(&["prune", "--keep-last", "1"]).await.ok();
+    assert_eq!(site.ids().await, kept);
+    store.backup(&["prune", "--keep-last", "1", "--keep-within", "off"]).await.ok();
+    assert_eq!(site.ids().await.len(), 1);
+}
