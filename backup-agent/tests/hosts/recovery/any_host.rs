@@ -122,6 +122,8 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     let shown = as_operator(&lab.hosts[0], &script, &[SUDO], 0)?;
     ensure!(shown.contains("using the backup store of node2, s3://backups/prod"));
     ensure!(shown.contains("took a new backup") && !shown.contains("no --store"));
+    ensure!(shown.contains("starting node3 with the old data would end the outage without a"));
+    ensure!(shown.contains("keep node1 stopped"));
     let command = format!("sudo quorate backup setup {store}");
     ensure!(shown.contains(&format!("Schedule backups on this host: {command}")));
     ensure!(shown.contains(&format!("{} {command}", lab.hosts[0].client_url())));

@@ -154,6 +154,14 @@ impl InPlace {
         self.old_members.iter().filter(|old| !is_reached(old)).collect()
     }
 
+    /// The old members whose hosts do not respond.
+    pub fn silent(&self) -> Vec<&MemberFacts> {
+        let LossEvidence { unresolved, stopped, .. } = &self.evidence;
+        let mut silent = self.unreached();
+        silent.retain(|old| !unresolved.contains(&old.id) && !stopped.contains(&old.id));
+        silent
+    }
+
     /// Whether the members may have a quorum, because this is a rollback.
     pub fn may_serve(&self) -> bool {
         !self.present_members.is_empty()

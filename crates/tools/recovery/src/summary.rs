@@ -123,8 +123,8 @@ fn verdict(cluster: &str, hosts: &InPlace) -> (String, Option<String>) {
     });
     let unresolved = hosts.unresolved();
     let stopped = hosts.stopped();
-    let mut silent = unreached.clone();
-    silent.retain(|old| !unresolved.contains(old) && !stopped.contains(old));
+    let mut silent = hosts.silent();
+    silent.retain(|old| unreached.contains(old));
     let names = |members: &[&MemberFacts]| names_beside(hosts, members);
     let mut verdict = match (&silent[..], hosts.evidence.leaderless.first()) {
         ([], _) if unresolved.is_empty() && hosts.hosts.iter().any(|host| host.is_standalone) => {

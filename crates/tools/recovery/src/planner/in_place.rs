@@ -259,6 +259,7 @@ fn request(
     request.warnings.extend(host_warnings(surveyed, choice));
     if !options.is_rollback() {
         request.warnings.extend(startable_majority(survivors, choice));
+        request.warnings.extend(majority_with_silent(survivors, &in_place));
     }
     request.undone_writes = earlier.and_then(undone_writes);
     if let Some((rollback, catalogue)) = rollback.as_ref().zip(catalogue) {
@@ -384,6 +385,32 @@ fn startable_majority(survivors: &[WithData<'_>], choice: &Choice) -> Option<Str
     let warning =
         "a majority still has its data. If you can start and connect it, no recovery is needed.";
     Some(warning.to_owned())
+}
+
+/// Beside a member that has lost its data, it is easy to overlook that those which are only off would be enough.
+fn majority_with_silent(survivors: &[WithData<'_>], in_place: &InPlace) -> Option<String> {
+    let is_intact = |old: &&MemberFacts| {
+        survivors.iter().any(|data| {
+            data.member.problem.is_none()
+                && MemberTarget::of(&data.member.setup).shares_peer_url(&old.peer_urls)
+        })
+    };
+    let (intact, mut unusable): (Vec<_>, Vec<_>) = in_place.old_members.iter().partition(is_intact);
+    let silent = in_place.silent();
+    unusable.retain(|old| !silent.contains(old) && !in_place.stopped().contains(old));
+    let would_serve = !in_place.is_majority(intact.iter().copied())
+        && in_place.is_majority(intact.iter().chain(&silent).copied());
+    if intact.is_empty() || unusable.is_empty() || !would_serve {
+        return None;
+    }
+    let names = |all: &[&MemberFacts]| list(&Vec::from_iter(all.iter().map(|old| &*old.name)));
+    // A member that has lost its data would vote for one that lacks acknowledged writes.
+    Some(format!(
+        "starting {} with the old data would end the outage without a recovery. If you can, cancel, \
+         keep {} stopped, and run this command again once that is done.",
+        names(&silent),
+        names(&unusable)
+    ))
 }
 
 /// Under `docker exec`, the member looks as if it was started by hand. But its container usually ends with it, and so would the recovery.
