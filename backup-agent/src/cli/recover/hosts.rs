@@ -90,6 +90,11 @@ impl Dialogue<'_> {
                     Data::NotInstalled
                 }
                 Err((data, hint)) => {
+                    // The survey is not shown again for such a host.
+                    if let Data::Unprepared(reason) = &data {
+                        let name = address.label();
+                        say(ui, &format!("{name} has no data, and cannot join yet: {reason}."));
+                    }
                     hint.iter().for_each(|hint| say(ui, &hint.render(&self.options.place)));
                     data
                 }
@@ -197,7 +202,7 @@ pub fn better_hosts(hosts: &[Host]) -> Option<String> {
             format!("A cluster serves on {}. Run this command there first.", host.address.label())
         }
         None => format!(
-            "{} may have newer data than the backup. Run this command there first.",
+            "Up, but not examined: {}. Unless the old data is lost there too, run this command there first.",
             list(&names)
         ),
     })

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{MENU, Version, wait_for};
 
-use super::operator::{NONE, WAIT, dialogue, etcd, replicated_keys};
+use super::operator::{NONE, STORE, WAIT, dialogue, etcd, replicated_keys, run, start};
 
 const RECOVER: &str = "AWS_EC2_METADATA_DISABLED=true quorate recover";
 const KEYS: &str = "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret";
@@ -137,5 +137,27 @@ fn an_installed_member_gets_its_certificates_back() -> Result<()> {
     ensure!(plain.contains("from this host will not be"), "{plain}");
     let kept = host.run(&format!("{setup} --identity-file age.key"))?;
     ensure!(kept.contains("Encryption to 1 age key"), "{kept}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
+fn hosts_without_data_are_not_said_to_have_newer_data() -> Result<()> {
+    let lab = start(Layout::Systemd)?;
+    replicated_keys(&lab, 3)?;
+    run(&lab.hosts[0], &format!("backup now {STORE}"))?;
+    for host in &lab.hosts {
+        host.run("systemctl stop etcd; rm -r /var/lib/etcd/default")?;
+    }
+    lab.hosts[1].run("rm -r /etc/etcd/pki")?;
+    lab.hosts[2].run(
+        "systemctl disable etcd; rm /etc/default/etcd $(systemctl show -P FragmentPath etcd); systemctl daemon-reload",
+    )?;
+    let script = format!("{RECOVER} {WAIT} {STORE}");
+    let shown = dialogue(&lab.hosts[0], 160, &script, &[("to cancel", "no")], 130)?.screen;
+    let (_, later) =
+        shown.split_once("node2 has no data, and cannot join yet").context("no reason")?;
+    ensure!(later.contains("Recover from") && !later.contains("newer data"));
+    ensure!(!later.contains("may be enough"));
     Ok(())
 }

@@ -61,6 +61,8 @@ pub enum Data {
     /// With the reason why the examination has failed.
     Unavailable(String),
     NotInstalled,
+    /// The host has no data. With the reason why its member cannot join yet.
+    Unprepared(String),
     Absent,
     /// With the reason why it cannot be read.
     Damaged(String),
@@ -187,6 +189,13 @@ impl Host {
     pub fn is_examinable(&self) -> bool {
         let is_unknown = matches!(self.data, Data::NotExamined | Data::Unavailable(_));
         is_unknown && self.is_up() && !self.is_here
+    }
+}
+
+impl Data {
+    /// Whether a login has shown that the host has neither a usable member nor its data.
+    pub fn is_blank(&self) -> bool {
+        matches!(self, Self::NotInstalled | Self::Unprepared(_))
     }
 }
 

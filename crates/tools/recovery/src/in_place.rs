@@ -67,6 +67,9 @@ pub struct LossEvidence {
     /// The IDs of the old members that do not run on a host that is up, and that was not examined.
     #[serde(default)]
     pub stopped: Vec<String>,
+    /// Those of `stopped` whose hosts have no member with data, as a login has shown.
+    #[serde(default)]
+    pub blank: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,7 +181,9 @@ impl InPlace {
 
     /// The old members whose hosts are up, and were not examined.
     pub fn stopped(&self) -> Vec<&MemberFacts> {
-        self.old_members.iter().filter(|old| self.evidence.stopped.contains(&old.id)).collect()
+        let LossEvidence { stopped, blank, .. } = &self.evidence;
+        let is_stopped = |old: &&MemberFacts| stopped.contains(&old.id) && !blank.contains(&old.id);
+        self.old_members.iter().filter(is_stopped).collect()
     }
 
     /// The [stopped](Self::stopped) members that may have newer data. `None` for a rollback, which does not need it.

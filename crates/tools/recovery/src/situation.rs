@@ -236,10 +236,18 @@ pub async fn visit(
     destination: &Destination,
 ) -> Result<(), (Data, Option<Hint>)> {
     let unavailable = |error: RecoveryError| (Data::Unavailable(error.to_string()), error.hint());
-    let found = connections.get(Some(destination)).run(Operation::Survey(None)).await;
-    let found: HostSurvey = found.map_err(unavailable)?;
+    let host = connections.get(Some(destination));
+    let is_blank: bool = host.run(Operation::IsBlank).await.map_err(unavailable)?;
+    let unusable = |error: RecoveryError| {
+        if is_blank {
+            (Data::Unprepared(error.to_string()), error.hint())
+        } else {
+            unavailable(error)
+        }
+    };
+    let found: HostSurvey = host.run(Operation::Survey(None)).await.map_err(unusable)?;
     if found.member.is_none() && found.problems.is_empty() {
         return Err((Data::NotInstalled, None));
     }
-    member_of(&found, destination.host(), false).map(drop).map_err(unavailable)
+    member_of(&found, destination.host(), false).map(drop).map_err(unusable)
 }

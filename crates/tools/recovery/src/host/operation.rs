@@ -18,6 +18,8 @@ use crate::survivor::{Tail, export_survivor, read_log_end};
 pub enum Operation {
     /// Returns a `HostSurvey`. The name selects one of several members.
     Survey(Option<String>),
+    /// Returns whether members are installed, and none has data. It works where a survey fails.
+    IsBlank,
     /// Returns the term and index at which a stopped member's log ends.
     LogEnd(MemberSetup),
     /// Writes a member's data to a snapshot file, and returns `Exported`. `backup` is a snapshot on
@@ -62,6 +64,7 @@ impl quorate_control::Operation for Operation {
     fn perform(self, output: Option<&Path>) -> Result<Value> {
         Ok(match self {
             Self::Survey(name) => json!(survey::survey(name.as_deref())?),
+            Self::IsBlank => json!(survey::is_blank()),
             Self::LogEnd(member) => json!(read_log_end(&member.data_dir())?),
             Self::Export { path, wal_dir, tail, size, backup, omits_digest } => {
                 let missing =

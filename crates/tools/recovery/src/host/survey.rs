@@ -133,6 +133,19 @@ pub fn survey(name: Option<&str>) -> Result<HostSurvey> {
     })
 }
 
+/// Without a member, or with a file that may hide one, it is unknown where the data would be.
+pub fn is_blank() -> bool {
+    let Detection { installations, problems } = detect_members();
+    let is_empty = |member: &Installation| {
+        !member.has_unknown_settings
+            && member.has_data_on_host()
+            && !member.data_dir.join("member").exists()
+    };
+    !installations.is_empty()
+        && installations.iter().all(is_empty)
+        && !problems.iter().any(Problem::may_hide_a_member)
+}
+
 /// Drops the other members, and the problems with certificates that only they use.
 fn select_member(detection: &mut Detection, name: &str) {
     let mut foreign = cluster_files(&detection.installations);

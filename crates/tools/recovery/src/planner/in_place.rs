@@ -9,6 +9,7 @@ use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
 use quorate_cluster::membership::is_majority;
 use quorate_control::{Hosts, check_start};
+use quorate_observe::member_address::ListedBy;
 
 use super::checks::{
     check_hosts, check_quota, check_starts, reject_accidental_cluster, reject_guess,
@@ -22,6 +23,7 @@ use super::store::{OpenStore, settle_succession};
 use super::survey::{Surveyed, survey};
 use super::target::{new_request, reject_inside};
 use crate::access::Access;
+use crate::addresses::address_of;
 use crate::decision::{Answers, Decision, Sorted, decide, sort};
 use crate::error::Result;
 use crate::examined::{
@@ -222,6 +224,7 @@ async fn check(
     in_place.evidence =
         check_lost((&access, connections, &planner.prober), in_place, is_fenced, Some(&members))
             .await?;
+    in_place.evidence.blank = blank_members(planner.options, &in_place.old_members);
     reject_guess(planner, in_place)?;
     reject_unexamined(planner.options, in_place)?;
     let is_source =
@@ -242,6 +245,15 @@ async fn check(
     check_starts(connections, surveyed).await?;
     check_hosts(planner, &access, surveyed, in_place).await?;
     Ok(access)
+}
+
+/// The IDs of the members on whose hosts a login has found no data.
+fn blank_members(options: &Options, members: &[MemberFacts]) -> Vec<String> {
+    let is_blank = |old: &&MemberFacts| {
+        let visited = options.hosts.visited.get(address_of(old, ListedBy::Backup).host());
+        visited.is_some_and(crate::facts::Data::is_blank)
+    };
+    members.iter().filter(is_blank).map(|old| old.id.clone()).collect()
 }
 
 fn request(
