@@ -28,7 +28,7 @@ use super::prune::PruneCommand;
 use super::recover::{RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
 use super::run::RunCommand;
-use super::setup::{SetupCommand, prepare_service};
+use super::setup::{SetupCommand, prepare_service, read_files};
 use super::status::StatusCommand;
 use super::verify::VerifyCommand;
 use super::{logs, print};
@@ -173,6 +173,9 @@ pub enum BackupCommand {
     /// Copy the credentials of the service, for systemd before 247
     #[command(hide = true)]
     PrepareService,
+    /// Read private files for the service, which is connected to standard input
+    #[command(hide = true)]
+    ReadFiles,
     /// Become a drill's server, which ends with the drill
     #[command(hide = true, name = tether::COMMAND)]
     Tethered(Tethered),
@@ -248,6 +251,7 @@ impl BackupCommand {
             Self::Drill(command) => Box::pin(command.run(context)).await?,
             Self::Pod(command) => Box::pin(command.run(context)).await?,
             Self::PrepareService => prepare_service()?,
+            Self::ReadFiles => read_files()?,
             Self::Tethered(command) => command.run()?,
         }
         Ok(())

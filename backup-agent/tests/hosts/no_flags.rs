@@ -140,6 +140,9 @@ fn the_service_proves_its_settings_and_reads_private_files() -> Result<()> {
         &["pki/etcd/ca.key"],
     )?;
     shows(host, "quorate backup status", &["OK ", "Last drill      passed"])?;
+    let status = "cat /proc/$(systemctl show -P MainPID quorate-backup-agent)/status";
+    shows(host, status, &["CapEff:\t0000000000000000"])?;
+    shows(host, "stat -c '%U %a' /run/quorate-backup-agent.files", &["quorate-backup 600"])?;
 
     // A replaced secret restarts the service, except while `setup` waits for its first backup.
     let pid = || host.run("systemctl show --property=MainPID quorate-backup-agent");

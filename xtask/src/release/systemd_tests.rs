@@ -54,12 +54,16 @@ fn the_units_work_with_the_oldest_systemd() {
 /// The directives are the words of the form `Name=` in its strings.
 #[test]
 fn setup_writes_what_the_oldest_systemd_knows() {
-    let file = "backup-agent/src/cli/setup/files.rs";
-    let text = read(file).replace("\\n", " ");
-    let words = text.split([' ', '"']).filter(|word| word.starts_with(char::is_uppercase));
-    let directives = Vec::from_iter(words.filter(|word| word.contains('=')));
-    assert!(directives.iter().any(|it| it.starts_with("PathChanged=")), "{directives:?}");
-    directives.iter().for_each(|directive| check(directive, file));
+    for (file, known) in [
+        ("backup-agent/src/cli/setup/files.rs", "PathChanged="),
+        ("backup-agent/src/cli/setup/file_reader.rs", "ListenStream="),
+    ] {
+        let text = read(file).replace("\\n", " ");
+        let words = text.split([' ', '"']).filter(|word| word.starts_with(char::is_uppercase));
+        let directives = Vec::from_iter(words.filter(|word| word.contains('=')));
+        assert!(directives.iter().any(|it| it.starts_with(known)), "{directives:?}");
+        directives.iter().for_each(|directive| check(directive, file));
+    }
 }
 
 #[test]

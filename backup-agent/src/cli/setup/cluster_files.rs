@@ -8,7 +8,6 @@ use quorate_host::installation::{cluster_files, detect};
 use quorate_input::split_list;
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
-use super::{old_systemd, sandbox};
 use crate::cli::print;
 
 /// `is_wanted` is set by `--include-certificates`.
@@ -41,19 +40,16 @@ pub(super) fn offer(
     }
     let summary = print::summarize_paths(&files);
     let encrypts = dialogue.settings.get(Flag::EncryptTo).is_some();
-    let can_read = dialogue.place.workload().is_some()
-        || old_systemd::grants_capabilities()
-        || files.iter().all(|file| sandbox::can_read(file));
-    if is_wanted || (encrypts && can_read && ask(dialogue, &summary)?) {
+    if is_wanted || (encrypts && ask(dialogue, &summary)?) {
         included.extend(files);
         let list = Vec::from_iter(included.iter().map(|path| path.to_string_lossy())).join(",");
         dialogue.settings.set(Flag::Include, &list);
         dialogue.given.set(Flag::Include, list);
     } else if dialogue.saved.get(Flag::Store).is_none() {
-        let alternative = match (can_read, encrypts) {
-            (false, _) => "",
-            (true, false) => ", or pass --encrypt-to and --include-certificates",
-            (true, true) => ", or pass --include-certificates",
+        let alternative = if encrypts {
+            ", or pass --include-certificates"
+        } else {
+            ", or pass --encrypt-to and --include-certificates"
         };
         let text = format!(
             "A rebuild also needs the keys in {summary}. Keep a copy on another host{alternative}."

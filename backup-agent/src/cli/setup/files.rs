@@ -16,6 +16,7 @@ use quorate_host::installation::{ServiceSettings, host_root, read_service};
 
 use super::changes::Changes;
 use super::dialogue::Dialogue;
+use super::file_reader::{self, READER_UNIT};
 use super::loaded_files::LoadedFile;
 use super::sandbox::{self, Access};
 use super::settings::{self, Settings};
@@ -117,6 +118,11 @@ fn plan_units(
     if is_old {
         let file = unit_file(&format!("{UNIT}.d/old-systemd.conf"));
         changes.write(file, with_program(old_systemd::DROP_IN))?;
+    }
+    if access.has_file_reader {
+        for (name, text) in file_reader::units(&program) {
+            changes.write(unit_file(&name), format!("{HEADER}{text}"))?;
+        }
     }
     changes.write(on_host(sandbox::DROP_IN), drop_in(loaded, access, is_old))?;
     let [path, service] = renewal_units(loaded);
@@ -221,12 +227,10 @@ fn drop_in(loaded: &[LoadedFile], access: &Access, is_old_systemd: bool) -> Stri
     for LoadedFile { name, path, .. } in loaded {
         _ = writeln!(service, "LoadCredential={name}:{}", without_specifiers(path));
     }
-    if access.reads_all {
-        // In a private user namespace, the capability would not apply to other accounts' files.
-        service += "AmbientCapabilities=CAP_DAC_READ_SEARCH\nCapabilityBoundingSet=CAP_DAC_READ_SEARCH\nPrivateUsers=no\nProtectHome=read-only\n";
+    if access.has_file_reader {
+        _ = writeln!(unit, "Wants={READER_UNIT}.socket\nAfter={READER_UNIT}.socket");
     }
-    if !access.writable.is_empty() {
-        // The files of a dynamic user would belong to a different user ID after a restart.
+    if access.needs_account() {
         _ = writeln!(service, "DynamicUser=no\nUser={ACCOUNT}");
     }
     // systemd 231 renamed the directive.

@@ -62,7 +62,7 @@ fn write_files(report: &mut Report, access: &Access) -> Result<()> {
     for copy in &report.previous_files {
         report.detail(format!("kept the previous file as {}", copy.display()));
     }
-    if !access.writable.is_empty() || old_systemd::is_installed() {
+    if access.needs_account() || old_systemd::is_installed() {
         systemd::create_account(&access.writable)?;
     }
     access.writable.iter().try_for_each(|directory| systemd::give_to_service(directory))

@@ -8,6 +8,7 @@ mod command;
 mod daemon_set;
 mod dialogue;
 mod environment;
+mod file_reader;
 mod files;
 mod first_backup;
 mod install;
@@ -26,6 +27,7 @@ mod systemd;
 mod v2_keys;
 
 pub use command::SetupCommand;
+pub use file_reader::read_files;
 pub use first_backup::take_first_backup_if_requested;
 pub use old_systemd::prepare_service;
 pub use settings::Settings;

@@ -15,17 +15,11 @@ use super::systemd::{self, account_ids};
 use crate::cli::service::{self, OLD_CREDENTIALS_DIR, SERVICE_SPOOL_DIR, on_host};
 
 pub(super) const DROP_IN: &str = include_str!("../../../../packaging/agent/old-systemd.conf");
-const FIRST_WITH_CAPABILITIES: u32 = 229;
 const FIRST_WITH_CREDENTIALS: u32 = 247;
 
 /// False if the host has no systemd, or is only mounted here.
 pub(super) fn is_installed() -> bool {
     installed_release().is_some_and(|release| release < FIRST_WITH_CREDENTIALS)
-}
-
-/// Whether the service can be allowed to read private files.
-pub(super) fn grants_capabilities() -> bool {
-    installed_release().is_none_or(|release| release >= FIRST_WITH_CAPABILITIES)
 }
 
 fn installed_release() -> Option<u32> {

@@ -22,8 +22,8 @@ const OTHERS_EXECUTE: u32 = 0o001;
 pub(super) struct Access {
     /// The directories that the service must own.
     pub writable: Vec<PathBuf>,
-    /// `--include` has private files. Credentials would lose their paths, owners and modes.
-    pub reads_all: bool,
+    /// Root reads the files to back up for the service. Credentials would lose their paths, owners and modes.
+    pub has_file_reader: bool,
 }
 
 impl Access {
@@ -43,23 +43,19 @@ impl Access {
         for path in included.iter().filter(|_| is_chosen) {
             path.metadata().map_err(BackupError::io("read", path))?;
         }
-        // An `include` that was added by editing the settings does not widen the sandbox.
-        let drop_in = std::fs::read_to_string(on_host(DROP_IN)).unwrap_or_default();
-        let may_read_all = is_chosen || drop_in.contains("CAP_DAC_READ_SEARCH");
-        Ok(Self {
-            writable,
-            reads_all: may_read_all && !included.iter().all(|path| can_read(path)),
-        })
+        // Files are stored only with encryption. The reader's socket belongs to an account.
+        let encrypts = dialogue.settings.get(Flag::EncryptTo).is_some();
+        Ok(Self { writable, has_file_reader: encrypts && on_host("/etc/passwd").exists() })
+    }
+
+    /// The ID of a dynamic user changes with every start, so it can own nothing that lasts.
+    pub fn needs_account(&self) -> bool {
+        self.has_file_reader || !self.writable.is_empty()
     }
 
     pub fn describe(&self) -> impl Iterator<Item = String> {
         let not_owned = self.writable.iter().filter(|directory| !is_service_directory(directory));
-        let chowns = not_owned
-            .map(|directory| format!("give {} to the account {ACCOUNT}", directory.display()));
-        chowns.chain(self.reads_all.then(|| {
-            "let the service read every file on this host, because --include has private files"
-                .to_owned()
-        }))
+        not_owned.map(|directory| format!("give {} to the account {ACCOUNT}", directory.display()))
     }
 }
 

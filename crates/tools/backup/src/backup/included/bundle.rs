@@ -2,9 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_files::durable::write_atomic;
-
-use super::archive::Archive;
+use super::reader::Collected;
 use crate::error::{BackupError, Result};
 use crate::format::encryption::Keys;
 use crate::format::included_facts::{IncludedFacts, OBJECT_SUFFIX};
@@ -39,21 +37,14 @@ pub async fn pack(paths: &[PathBuf], keys: &Keys, spool: &Path) -> Result<Option
         return Ok(None);
     }
     let packing = Packing { compression: Compression::Zstd, keys: keys.clone() };
-    let (paths, plain, packed) =
-        (paths.to_vec(), spool.join("included.tar"), spool.join(PACKED_ARCHIVE));
+    let paths = paths.to_vec();
+    let packed = spool.join(PACKED_ARCHIVE);
     blocking(move || {
-        let archive = Archive::of(&paths);
-        write_atomic(&plain, archive.tar.get_ref())?;
-        let stored = packing::pack(&plain, &packed, &packing)?;
-        std::fs::remove_file(&plain).map_err(BackupError::io("remove", &plain))?;
+        let Collected { paths, n_files, problems, tar } = Collected::read(&paths);
+        let (stored, _) = packing::pack_from(&tar[..], &packed, &packing)?;
         let absolute = paths.iter().filter_map(|path| std::path::absolute(path).ok());
         let paths = absolute.map(|path| path.display().to_string()).collect();
-        Ok(Some(IncludedFacts {
-            n_files: archive.n_files,
-            paths,
-            missing: archive.problems,
-            stored,
-        }))
+        Ok(Some(IncludedFacts { n_files, paths, missing: problems, stored }))
     })
     .await
 }
@@ -65,7 +56,7 @@ pub fn require_complete(backup: &Manifest) -> Result<()> {
     };
     Err(BackupError::configuration(
         format!("backup {} is stored without {}", backup.id, included.missing.join("; ")),
-        "Make these paths readable for the agent, or remove them from --include.",
+        "Make these paths readable for the agent, or remove them from --include. The service can read private files once `setup` has run with them.",
     ))
 }
 

@@ -4,6 +4,7 @@
 mod archive;
 mod bundle;
 mod files;
+pub mod reader;
 
 pub use bundle::{check_options, copy, fetch, object, pack, require_complete, upload};
 pub use files::{IncludedFile, IncludedFiles};
