@@ -18,6 +18,7 @@ mod interim_reads;
 mod interruption;
 mod key_loss;
 mod lease;
+mod member_files;
 mod members;
 mod notifications;
 mod partial_upload;

@@ -26,7 +26,7 @@ use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
 use super::state::{Daemon, DaemonOptions};
 use super::status_file::{DaemonState, Report, Role, Status, StatusFile};
-use super::{store_outage, watchdog};
+use super::{member_files, store_outage, watchdog};
 
 /// How long queued notifications may delay the exit after a signal.
 const DELIVERY_GRACE: Duration = Duration::from_secs(10);
@@ -70,6 +70,7 @@ impl Daemon {
                 leases: LeaseWatch::default(),
             };
             helpers.spawn(fence.run(options.lease_duration / 6));
+            helpers.spawn(member_files::run(reloader.subscribe(), decisions.subscribe()));
         }
         let mut daemon = Self::new(
             reloader.clone(),

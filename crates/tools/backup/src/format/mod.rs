@@ -10,6 +10,7 @@ pub mod included_facts;
 pub mod installation_facts;
 pub mod lease;
 pub mod manifest;
+pub mod member_files;
 pub mod origin;
 pub mod packing;
 pub mod pin;

@@ -13,7 +13,7 @@ use crate::installation::installed::{Control, Installation, Kind};
 use crate::installation::root::host_root;
 use crate::installation::syntax::parse_flags;
 
-const MEMBER_FLAGS: [(&str, FileRole); 10] = [
+const MEMBER_FLAGS: [(&str, FileRole); 12] = [
     ("trusted-ca-file", FileRole::Ca),
     ("peer-trusted-ca-file", FileRole::Ca),
     ("cert-file", FileRole::Leaf),
@@ -24,6 +24,8 @@ const MEMBER_FLAGS: [(&str, FileRole); 10] = [
     ("client-key-file", FileRole::Leaf),
     ("peer-client-cert-file", FileRole::Leaf),
     ("peer-client-key-file", FileRole::Leaf),
+    ("client-crl-file", FileRole::Leaf),
+    ("peer-crl-file", FileRole::Leaf),
 ];
 const API_SERVER_FLAGS: [(&str, FileRole); 8] = [
     ("client-ca-file", FileRole::Ca),
@@ -75,6 +77,15 @@ pub fn cluster_files_in(root: &Path, members: &[Installation]) -> Vec<ClusterFil
     if members.iter().any(|member| member.kind == Kind::Kubeadm) {
         files.retain(|file| file.role != FileRole::Leaf);
     }
+    with_ca_keys(files)
+}
+
+/// Like [`cluster_files`], without the files of Kubernetes.
+pub fn member_certificates(member: &Installation) -> Vec<PathBuf> {
+    with_ca_keys(member_files(member)).into_iter().map(|file| file.path).collect()
+}
+
+fn with_ca_keys(mut files: Vec<ClusterFile>) -> Vec<ClusterFile> {
     let cas = files.iter().filter(|file| file.role == FileRole::Ca);
     let keys = Vec::from_iter(cas.filter_map(|ca| key_beside(&ca.path)));
     files.extend(keys.into_iter().map(|path| ClusterFile { path, role: FileRole::Ca }));
@@ -120,7 +131,14 @@ fn member_files(member: &Installation) -> Vec<ClusterFile> {
     }
     let file =
         |(flag, role)| Some(ClusterFile { path: member.host_path(member.value(flag))?, role });
-    MEMBER_FLAGS.into_iter().filter_map(file).collect()
+    let mut files = Vec::from_iter(MEMBER_FLAGS.into_iter().filter_map(file));
+    let options = member.value("auth-token").split(',').filter_map(|option| option.split_once('='));
+    let token_keys = options.filter(|(name, _)| ["pub-key", "priv-key"].contains(name));
+    let token_keys = token_keys.filter_map(|(_, path)| member.host_path(path));
+    // A recovery connects with these, and the member's own certificate may be only for servers.
+    let client = member.tls.iter().flat_map(|tls| [&tls.cert, &tls.key]).flatten().cloned();
+    files.extend(token_keys.chain(client).map(|path| ClusterFile { path, role: FileRole::Leaf }));
+    files
 }
 
 fn token_in(data_dir: &Path) -> ClusterFile {

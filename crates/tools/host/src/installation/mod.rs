@@ -43,7 +43,7 @@ pub(crate) use attempt::{requested_stops, unit_journal, unit_properties};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
 pub use cluster_files::{
     ClusterFile, FileRole, api_server_encryption_file, cluster_files, cluster_files_in,
-    kubeadm_files,
+    kubeadm_files, member_certificates,
 };
 pub use detection::{DetectError, Detection, detect, detect_in, detect_with_ephemeral};
 pub use former_cluster::FormerCluster;

@@ -1,7 +1,7 @@
 //! Lets the packaged service, which is unprivileged, back up files that only root can read.
 //!
 //! systemd starts [`serve`] as root for each connection to [`SOCKET`], which only the service's account may open. A request
-//! names no path. So the service gets the files that root has configured, as they are now, and no others.
+//! names no path. So the service gets the files that root has configured and those of the member, as they are now, and no others.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -13,6 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::archive::Archive;
+use super::members;
+use crate::format::member_files::MemberFiles;
 
 pub const SOCKET: &str = "/run/quorate-backup-agent.files";
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -21,6 +23,7 @@ const REQUEST_BYTES_MAX: u64 = 64;
 #[derive(Serialize, Deserialize)]
 enum Request {
     Included,
+    Members,
 }
 
 /// The files of `--include`.
@@ -53,6 +56,15 @@ impl Collected {
     }
 }
 
+/// The files of this host's members. Blocks.
+pub fn member_files(included: &[PathBuf]) -> Result<Vec<MemberFiles>, String> {
+    match ask(&Request::Members) {
+        Ok(Some((reply, _))) => reply,
+        Ok(None) => members::read(included),
+        Err(error) => Err(format!("{SOCKET}: {error}")),
+    }
+}
+
 /// The reply, and the bytes after it. `None` unless this process is the service, and `setup` has given it the socket.
 fn ask<T: DeserializeOwned>(request: &Request) -> io::Result<Option<(T, Vec<u8>)>> {
     if rustix::process::geteuid().is_root() {
@@ -79,6 +91,7 @@ pub fn serve(included: &[PathBuf], input: impl BufRead, mut output: impl Write) 
             write_line(&mut output, &collected)?;
             output.write_all(&collected.tar)?;
         }
+        Request::Members => write_line(&mut output, &members::read(included))?,
     }
     output.flush()
 }

@@ -1,0 +1,133 @@
+//! Keeps the unit, settings and certificates of this host's member in the store. A standby does so too, because no other
+//! agent can read them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_backup::backup::StatusSurvey;
+use quorate_backup::backup::included::reader::member_files;
+use quorate_backup::format::encryption::Keys;
+use quorate_backup::format::manifest::MemberFacts;
+use quorate_backup::format::member_files::{MemberFiles, member_object};
+use quorate_backup::store::{SnapshotStore, replicas};
+use quorate_net::is_loopback;
+use tokio::sync::watch;
+
+use super::election::Decision;
+use super::reload::Connections;
+
+const CHECK_EVERY: Duration = Duration::from_mins(5);
+/// It doubles up to [`CHECK_EVERY`]. After a recovery, the member may join a little later than its cluster appears.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// What this agent has written last, with its recipients, by store and object.
+#[derive(Default)]
+struct Stored(BTreeMap<(String, String), (MemberFiles, Vec<String>)>);
+
+/// Runs until it is dropped.
+pub(super) async fn run(
+    connections: watch::Receiver<Arc<Connections>>,
+    mut decisions: watch::Receiver<Decision>,
+) {
+    let mut stored = Stored::default();
+    let mut cluster_id = None;
+    let mut pause = CHECK_EVERY;
+    let mut retry_pause = RETRY_PAUSE;
+    let mut logged = None;
+    loop {
+        let is_new = |now: &Decision| now.cluster_id.is_some() && now.cluster_id != cluster_id;
+        let wait = async { decisions.wait_for(is_new).await.map(|now| now.cluster_id) };
+        match tokio::time::timeout(pause, wait).await {
+            Ok(Ok(new)) => {
+                cluster_id = new;
+                retry_pause = RETRY_PAUSE;
+            }
+            Ok(Err(_)) => return,
+            Err(_) => {}
+        }
+        let current = Arc::clone(&connections.borrow());
+        let outcome = Box::pin(stored.update(&current)).await;
+        if outcome == Ok(true) {
+            pause = CHECK_EVERY;
+            retry_pause = RETRY_PAUSE;
+        } else {
+            pause = retry_pause;
+            retry_pause = CHECK_EVERY.min(2 * retry_pause);
+        }
+        let error = outcome.err();
+        if let Some(error) = error.as_ref().filter(|_| error != logged) {
+            tracing::warn!(
+                error,
+                "cannot store the files of this host's member, which a rebuild needs"
+            );
+        }
+        logged = error;
+    }
+}
+
+impl Stored {
+    /// Returns false if it is worth trying again soon.
+    async fn update(&mut self, connections: &Connections) -> Result<bool, String> {
+        let keys = &connections.backup_options.packing.keys;
+        if !keys.encrypts() {
+            return Ok(true);
+        }
+        let included = connections.backup_options.include.clone();
+        let read = tokio::task::spawn_blocking(move || member_files(&included)).await;
+        let members = read.map_err(|error| error.to_string())??;
+        if members.is_empty() {
+            return Ok(false);
+        }
+        // The backups report a cluster that does not respond.
+        let Ok(survey) = Box::pin(StatusSurvey::make(&connections.client)).await else {
+            return Ok(false);
+        };
+        let own = members.iter().find_map(|files| Some((files, listed(files, &survey)?)));
+        let Some(((files, member), state)) = own.zip(survey.states.first()) else {
+            return Ok(false);
+        };
+        let object = member_object(&state.cluster_id.to_string(), &member.id);
+        let mut outcome = Ok(true);
+        for replica in replicas(&connections.store) {
+            if let Err(error) = self.put(replica.store.as_ref(), &object, files, keys).await {
+                outcome = Err(error);
+            }
+        }
+        outcome
+    }
+
+    /// Writes only what has changed or is gone, because a versioned bucket keeps every write.
+    async fn put(
+        &mut self,
+        store: &dyn SnapshotStore,
+        object: &str,
+        files: &MemberFiles,
+        keys: &Keys,
+    ) -> Result<(), String> {
+        let place = (store.describe(), object.to_owned());
+        let content = (files.clone(), keys.recipients());
+        if self.0.get(&place) == Some(&content) && !matches!(store.stat(object).await, Ok(None)) {
+            return Ok(());
+        }
+        let bytes = files.encode(keys).map_err(|error| error.to_string())?;
+        store.put_bytes(object, bytes.into()).await.map_err(|error| error.to_string())?;
+        tracing::info!(member = files.name, store = place.0, "stored the member's files");
+        self.0.retain(|(known, _), _| *known != place.0);
+        self.0.insert(place, content);
+        Ok(())
+    }
+}
+
+/// Members on different hosts can have the same default name and loopback URLs.
+fn listed<'a>(files: &MemberFiles, survey: &'a StatusSurvey) -> Option<&'a MemberFacts> {
+    survey.members.iter().find(|member| {
+        let mut states = survey.states.iter();
+        let is_reached_locally = states
+            .any(|state| state.member_id == member.member_id().0 && is_loopback(&state.endpoint));
+        let is_own = |url: &String| {
+            files.peer_urls.contains(url) && (is_reached_locally || !is_loopback(url))
+        };
+        member.name == files.name && member.peer_urls.iter().any(is_own)
+    })
+}
