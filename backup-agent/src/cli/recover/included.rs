@@ -80,7 +80,7 @@ impl Dialogue<'_> {
         is_put_back
     }
 
-    fn may_offer_files(&self) -> bool {
+    pub fn may_offer_files(&self) -> bool {
         let options = &self.options;
         let is_local = !options.place.is_exec() && !options.is_manual();
         let is_recovery = !options.is_rollback() && !options.is_undo();

@@ -41,7 +41,15 @@ pub fn install_text(backup: Option<&Manifest>, place: &Place) -> String {
     format!("{text}Then run: {}\n", again.line(place))
 }
 
-fn program(backup: Option<&Manifest>, facts: Option<&InstallationFacts>, place: &Place) -> String {
+/// The server that the cluster ran.
+pub fn release(backup: &Manifest) -> String {
+    etcd_and_server(Some(backup), backup.installation.as_deref()).1
+}
+
+fn etcd_and_server(
+    backup: Option<&Manifest>,
+    facts: Option<&InstallationFacts>,
+) -> (String, String) {
     let of_source = backup.map(|backup| backup.source.server_version.as_str());
     let version = facts.and_then(|facts| facts.version.as_deref()).or(of_source);
     let etcd = format!("etcd {}", version.unwrap_or_default()).trim_end().to_owned();
@@ -50,6 +58,11 @@ fn program(backup: Option<&Manifest>, facts: Option<&InstallationFacts>, place: 
         Some(Server::Quorate) => "Quorate".to_owned(),
         Some(Server::Unknown) | None => format!("{etcd} or Quorate"),
     };
+    (etcd, server)
+}
+
+fn program(backup: Option<&Manifest>, facts: Option<&InstallationFacts>, place: &Place) -> String {
+    let (etcd, server) = etcd_and_server(backup, facts);
     let stop = Step::Stop(Supervisor::unit("etcd")).line(place).unwrap_or_default();
     let stop = format!("Debian's etcd package starts it at once, so then run: {stop}");
     let Some(facts) = facts else { return format!("{server}, as the cluster had it. {stop}") };

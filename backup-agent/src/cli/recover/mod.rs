@@ -12,6 +12,8 @@ mod manual;
 mod pod_operation;
 mod purpose;
 mod questions;
+mod rebuild;
+mod rebuild_screen;
 mod rejoin;
 mod screen;
 mod states;

@@ -9,6 +9,7 @@ use super::dialogue::{Dialogue, Reply};
 
 pub async fn plan(dialogue: &mut Dialogue<'_>) -> Result<Task> {
     loop {
+        Box::pin(dialogue.offer_rebuild()).await?;
         let next = Box::pin(quorate_recovery::plan(&dialogue.options, dialogue.terminal)).await;
         // Files that are put back change the plan.
         if let Reply::Done(task) = Box::pin(respond(dialogue, next)).await?

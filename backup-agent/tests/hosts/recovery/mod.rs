@@ -2,6 +2,7 @@
 
 mod any_host;
 mod benchmark;
+mod blank_hosts;
 mod containers;
 mod disasters;
 mod export;

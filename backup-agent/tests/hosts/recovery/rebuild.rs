@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{MENU, Version, wait_for};
 
+use super::blank_hosts::wait_for_member_files;
 use super::operator::{NONE, STORE, WAIT, dialogue, etcd, replicated_keys, run, start};
 
 const RECOVER: &str = "AWS_EC2_METADATA_DISABLED=true quorate recover";
@@ -115,6 +116,7 @@ fn an_installed_member_gets_its_certificates_back() -> Result<()> {
     let _s3 = lab.start_s3()?;
     let keys = replicated_keys(&lab, 3)?;
     let identity = set_up_backups(&lab)?;
+    wait_for_member_files(&lab, 1)?;
     lab.wipe(0)?;
     let host = &lab.hosts[0];
     host.run(
@@ -124,8 +126,11 @@ fn an_installed_member_gets_its_certificates_back() -> Result<()> {
     )?;
     std::fs::write(host.path("/root/age.key"), identity)?;
     let access = format!("--store s3://backups/etcd/prod --s3-endpoint {}", lab.s3_endpoint());
-    let answers = [("private key", "age.key"), (MENU, "Put them back")];
-    dialogue(host, 160, &format!("{KEYS} {RECOVER} {WAIT} {access}"), &answers, 0)?;
+    let answers = [("private key", "age.key"), (MENU, "Show what this host lacks")];
+    let shown =
+        dialogue(host, 160, &format!("{KEYS} {RECOVER} {WAIT} {access}"), &answers, 0)?.screen;
+    ensure!(shown.contains("create ca.crt, server.crt, server.key in /etc/etcd/pki"));
+    ensure!(!shown.contains("REPLACE"), "an installed member keeps its settings");
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
 
     // This host has no --encrypt-to, and still stores nothing in the clear.

@@ -74,7 +74,7 @@ pub use options::{
 };
 pub use plan::Plan;
 pub use planner::{
-    Next, Offer, Task, backups, check_data_dir, data_dir_of, may_use_service_store, plan,
+    Next, Offer, Task, backups, check_data_dir, data_dir_of, may_use_service_store, plan, rebuild,
 };
 pub use question::Question;
 pub use recovery::{Outcome, Recovery};

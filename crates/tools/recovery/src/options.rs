@@ -112,6 +112,8 @@ pub struct HostOptions {
     pub replaces_cluster: bool,
     /// The operator has declined the files that the backup includes, or they cannot be read.
     pub skips_included_files: bool,
+    /// The operator has been offered the members' files from the store.
+    pub has_offered_rebuild: bool,
     /// The names of the members that the operator has started in place of a recovery.
     pub started: Option<String>,
 }

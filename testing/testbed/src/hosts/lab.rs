@@ -160,6 +160,12 @@ impl Lab {
         self.prepare_replacement(host)
     }
 
+    /// Like [`Lab::wipe`], but the host comes back with only the system and the tools.
+    pub fn replace_with_blank(&mut self, host: usize) -> Result<()> {
+        self.hosts[host].erase_disk()?;
+        self.hosts[host].power_on()
+    }
+
     /// The name of the server's container image.
     pub fn image(&self) -> String {
         format!("localhost/etcd:{}", self.version)

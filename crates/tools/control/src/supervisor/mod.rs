@@ -16,4 +16,4 @@ mod unit;
 
 pub use interface::{Commands, Observed, Supervisor};
 pub use select::{check_stopped, stop, unblock};
-pub use systemd::is_started as is_unit_started;
+pub use systemd::{enable_stopped, is_started as is_unit_started, write_hold};

@@ -19,6 +19,24 @@ pub fn hold_path(unit: &str) -> PathBuf {
     drop_in(unit, HOLD)
 }
 
+/// Keeps the unit from starting, once systemd has been reloaded.
+pub fn write_hold(unit: &str) -> Result<()> {
+    let path = hold_path(unit);
+    let text = format!(
+        "# quorate keeps this unit stopped during a recovery, and then removes this file.\n\
+         [Unit]\nConditionPathExists=!{}\n",
+        path.display()
+    );
+    Ok(config_file::write(&path, &text)?)
+}
+
+/// For a unit whose files are new. It stays stopped only if it has a hold.
+pub fn enable_stopped(unit: &str) -> Result<()> {
+    reload()?;
+    systemctl(&["stop"], unit)?;
+    systemctl(&["enable", "--quiet"], unit).map(drop)
+}
+
 pub fn remove_hold(unit: &str) -> Result<()> {
     let path = hold_path(unit);
     config_file::remove(&path)?;

@@ -13,8 +13,9 @@ use super::container::Container;
 use super::engine::Engine;
 use super::interface::{Commands, Observed, Supervisor};
 use super::static_pod;
-use super::systemd::{SETTINGS, drop_in, hold_path, is_started, reload, remove_hold, systemctl};
-use crate::config_file;
+use super::systemd::{
+    SETTINGS, drop_in, hold_path, is_started, reload, remove_hold, systemctl, write_hold,
+};
 use crate::edit::{Change, Draft, edit_unit};
 use crate::error::{ControlError, Result};
 use crate::member::{MemberSetup, is_in_use};
@@ -34,13 +35,7 @@ impl Unit<'_> {
     }
 
     fn hold_and_stop(&self) -> Result<()> {
-        let path = hold_path(self.unit);
-        let text = format!(
-            "# quorate keeps this unit stopped during a recovery, and then removes this file.\n\
-             [Unit]\nConditionPathExists=!{}\n",
-            path.display()
-        );
-        config_file::write(&path, &text)?;
+        write_hold(self.unit)?;
         reload()?;
         let (stopped, has_stopped) = sync_channel::<()>(0);
         std::thread::scope(|scope| {

@@ -4,10 +4,11 @@
 //!
 //! - `operation` lists the operations. The steps use them through `changes`.
 //! - `survey` reads a host, and `space` checks its disks.
-//! - `data` moves data directories. `own_command` runs `rejoin` or `setup`.
+//! - `data` moves data directories. `member_files` installs a member from the store. `own_command` runs `rejoin` or `setup`.
 
 mod changes;
 pub mod data;
+mod member_files;
 mod operation;
 mod own_command;
 mod space;
@@ -19,6 +20,7 @@ pub use changes::{
 pub use data::{
     MemberData, StagedRestore, discard_if_empty, kept_data_dir, kept_path, undone_path,
 };
+pub use member_files::{Needs, lacks_certificates};
 pub use operation::{DataAction, Operation};
 pub use own_command::{CommandError, CommandOutput, OwnCommand};
 pub use space::{

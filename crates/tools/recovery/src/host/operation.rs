@@ -2,12 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_backup::format::member_files::MemberFiles;
 use quorate_control::protocol::Kind;
 use quorate_control::{MemberSetup, state, supervisor};
 use quorate_etcd_files::datadir::DataDir;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::member_files::{self, Needs};
 use super::own_command::OwnCommand;
 use super::space::check_scratch_space;
 use super::{data, survey};
@@ -35,6 +37,10 @@ pub enum Operation {
     },
     /// `id` identifies a recovery, and is part of the names of the files that it keeps.
     Data { id: String, member: MemberSetup, action: DataAction },
+    /// Returns the host's `Needs`.
+    Inspect(Box<MemberFiles>),
+    /// Returns nothing.
+    Install { id: String, files: Box<MemberFiles>, needs: Needs },
     /// Returns a `CommandOutput`, also if the command has failed.
     Run(OwnCommand),
 }
@@ -75,6 +81,11 @@ impl quorate_control::Operation for Operation {
                 json!(export_survivor(&data_dir, tail, backup.as_deref(), omits_digest, target)?)
             }
             Self::Data { id, member, action } => json!(action.perform(&id, &member)?),
+            Self::Inspect(files) => json!(member_files::inspect(&files)?),
+            Self::Install { id, files, needs } => {
+                member_files::install(&id, &files, &needs)?;
+                Value::Null
+            }
             Self::Run(command) => json!(command.run()?),
         })
     }

@@ -1,7 +1,7 @@
 //! Turns the options into a plan, or into the `next` question.
 //!
 //! `mode` decides between `manual` and `in_place`, and each of those starts a new recovery or resumes the one in the
-//! work directory. `pods` does both for a Helm release.
+//! work directory. `pods` does both for a Helm release. Before any of them, `rebuild` finds the members to install on blank hosts.
 
 mod checks;
 mod context;
@@ -12,6 +12,7 @@ mod members;
 mod mode;
 mod next;
 mod pods;
+pub mod rebuild;
 mod resume;
 mod set_aside;
 mod source;

@@ -13,7 +13,7 @@ use crate::facts::{Backup, Host, Replacement};
 use crate::sources::stored_revision;
 
 /// The newest backup of the best state, and what the survey says of it. `scope` is the value of `--cluster-id`.
-pub(super) fn best_backup<'a>(
+pub fn best_backup<'a>(
     catalogue: &'a Catalogue,
     scope: Option<&str>,
     hosts: &[Host],

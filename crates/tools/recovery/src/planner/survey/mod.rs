@@ -6,4 +6,5 @@
 mod backups;
 mod collect;
 
+pub use backups::best_backup;
 pub use collect::{Surveyed, survey, survey_backups};
