@@ -14,7 +14,7 @@ use quorate_backup::store::{SnapshotStore, replicas};
 use quorate_net::is_loopback;
 use tokio::sync::watch;
 
-use super::election::Decision;
+use super::policy::Follower;
 use super::reload::Connections;
 
 const CHECK_EVERY: Duration = Duration::from_mins(5);
@@ -26,28 +26,24 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 struct Stored(BTreeMap<(String, String), (MemberFiles, Vec<String>)>);
 
 /// Runs until it is dropped.
-pub(super) async fn run(
-    connections: watch::Receiver<Arc<Connections>>,
-    mut decisions: watch::Receiver<Decision>,
-) {
+pub(super) async fn run(connections: watch::Receiver<Arc<Connections>>, follower: Follower) {
     let mut stored = Stored::default();
     let mut cluster_id = None;
     let mut pause = CHECK_EVERY;
     let mut retry_pause = RETRY_PAUSE;
     let mut logged = None;
     loop {
-        let is_new = |now: &Decision| now.cluster_id.is_some() && now.cluster_id != cluster_id;
-        let wait = async { decisions.wait_for(is_new).await.map(|now| now.cluster_id) };
-        match tokio::time::timeout(pause, wait).await {
-            Ok(Ok(new)) => {
-                cluster_id = new;
-                retry_pause = RETRY_PAUSE;
-            }
-            Ok(Err(_)) => return,
-            Err(_) => {}
+        if let Ok(new) = tokio::time::timeout(pause, follower.next_cluster(cluster_id)).await {
+            cluster_id = new;
+            retry_pause = RETRY_PAUSE;
         }
         let current = Arc::clone(&connections.borrow());
-        let outcome = Box::pin(stored.update(&current)).await;
+        // A key that the policy has replaced may have leaked. The follower reports that problem.
+        let outcome = if follower.latest().is_some_and(|policy| policy.is_possible) {
+            Box::pin(stored.update(&current)).await
+        } else {
+            Ok(false)
+        };
         if outcome == Ok(true) {
             pause = CHECK_EVERY;
             retry_pause = RETRY_PAUSE;

@@ -98,6 +98,11 @@ impl Follower {
         _ = self.subscribe().wait_for(|progress| progress.tried == Some(cluster_id)).await;
     }
 
+    /// Waits until the policy of another cluster than `known` has been tried, and returns that cluster.
+    pub(super) async fn next_cluster(&self, known: Option<u64>) -> Option<u64> {
+        self.subscribe().wait_for(|progress| progress.tried != known).await.ok()?.tried
+    }
+
     pub(super) async fn run(
         self,
         connections: watch::Receiver<Arc<Connections>>,

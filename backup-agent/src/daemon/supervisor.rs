@@ -70,7 +70,7 @@ impl Daemon {
                 leases: LeaseWatch::default(),
             };
             helpers.spawn(fence.run(options.lease_duration / 6));
-            helpers.spawn(member_files::run(reloader.subscribe(), decisions.subscribe()));
+            helpers.spawn(member_files::run(reloader.subscribe(), follower.clone()));
         }
         let mut daemon = Self::new(
             reloader.clone(),

@@ -9,6 +9,7 @@ use quorate_backup::system::mount_point::is_vacant_volume;
 
 use super::dialogue::Dialogue;
 use super::systemd::{ACCOUNT, adoptable_id, is_service_directory};
+use crate::cli::flags::StoreFlags;
 use crate::cli::service::on_host;
 
 /// The unit's sandbox hides these directories, or replaces them with private ones.
@@ -44,7 +45,7 @@ impl Access {
             path.metadata().map_err(BackupError::io("read", path))?;
         }
         // Files are stored only with encryption. The reader's socket belongs to an account.
-        let encrypts = dialogue.settings.get(Flag::EncryptTo).is_some();
+        let encrypts = dialogue.settings.parse::<StoreFlags>()?.keys()?.encrypts();
         Ok(Self { writable, has_file_reader: encrypts && on_host("/etc/passwd").exists() })
     }
 
