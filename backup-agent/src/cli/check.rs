@@ -16,7 +16,7 @@ use quorate_backup::store::StoreList;
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Output, Ui};
 use quorate_input::environment;
-use quorate_observe::agent_json::{self, Checked, StatusSummary};
+use quorate_observe::agent_json::{self, Checked, StatusSummary, Stored};
 use serde::Serialize;
 
 use super::flags::StoreFlags;
@@ -47,6 +47,7 @@ pub struct Assessment {
     pub catalogue: Catalogue,
     pub health: Health,
     pub offer: Offer,
+    pub stored: Option<Stored>,
     pub agent: Option<ActiveAgent>,
     /// What needs attention although backups work. It leaves the exit code alone.
     pub warning: Option<String>,
@@ -150,7 +151,8 @@ impl HealthFlags {
         // A monitor may share the agent's settings without being allowed to read its private key.
         let offer = health.offer(&catalogue, &self.store.keys().unwrap_or_default());
         let warning = health.warning().map(|warning| warning.render(place));
-        Ok(Assessment { catalogue, health, offer, agent: agent.ok().flatten(), warning })
+        let stored = offer.stored(&catalogue, &health.newest.cluster_id);
+        Ok(Assessment { catalogue, health, offer, stored, agent: agent.ok().flatten(), warning })
     }
 
     /// What `check` reports, or `None` if the store has no backup. Only invalid settings are an error.
@@ -158,8 +160,8 @@ impl HealthFlags {
         // The dashboard may be watching another cluster than this host's.
         let assessed = self.assess(None, place).await;
         let assessed =
-            assessed.and_then(|Assessment { health, warning, .. }| match health.taken_at {
-                Some(taken_at) => Ok(checked(&health, taken_at, warning)),
+            assessed.and_then(|Assessment { health, stored, warning, .. }| match health.taken_at {
+                Some(taken_at) => Ok(checked(&health, taken_at, stored, warning)),
                 None => health.into_result().map(|()| Checked::default()),
             });
         match assessed {
@@ -171,7 +173,12 @@ impl HealthFlags {
     }
 }
 
-fn checked(health: &Health, taken_at: Timestamp, warning: Option<String>) -> Checked {
+fn checked(
+    health: &Health,
+    taken_at: Timestamp,
+    stored: Option<Stored>,
+    warning: Option<String>,
+) -> Checked {
     let newest = &health.newest;
     Checked {
         problem: health.problem(),
@@ -180,6 +187,7 @@ fn checked(health: &Health, taken_at: Timestamp, warning: Option<String>) -> Che
         cluster_id: newest.cluster_id.clone(),
         revision: newest.snapshot.revision,
         age_seconds: Some(Timestamp::now().duration_since(taken_at).as_secs()),
+        stored,
         two_clusters: health.two_clusters.clone(),
     }
 }
@@ -199,12 +207,12 @@ impl CheckCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let Context { ui, place, connection, .. } = context;
         let assessed = self.flags.assess(Some(connection), place).await;
-        let Assessment { catalogue, health, warning, .. } =
+        let Assessment { catalogue, health, stored, warning, .. } =
             assessed.inspect_err(|error| print_failure(error, ui))?;
         let Some(taken_at) = health.taken_at else {
             return health.into_result().inspect_err(|error| print_failure(error, ui));
         };
-        let checked = checked(&health, taken_at, warning);
+        let checked = checked(&health, taken_at, stored, warning);
         let from_future = catalogue.from_future(Some(&health.newest.cluster_id));
         let report = Report {
             checked,

@@ -116,7 +116,8 @@ pub enum BackupCommand {
     List(ListCommand),
     /// Show whether the cluster is protected by its backups
     ///
-    /// Reads only the store, so it works on any host. It has the same verdict and exit codes as `check`.
+    /// Says how much would be lost now, how far back you can go, how large the store is, and which drills have passed. It needs only
+    /// the store, so it works on any host. It has the same verdict and exit codes as `check`.
     Status(StatusCommand),
     /// Fail if backups are too old or unhealthy (for monitoring)
     ///

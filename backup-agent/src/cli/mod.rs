@@ -15,6 +15,7 @@ mod import;
 mod keys;
 mod list;
 mod logs;
+mod loss;
 mod notify;
 mod parse;
 mod pin;

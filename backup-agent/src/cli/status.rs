@@ -1,8 +1,9 @@
-//! `status`: prints the same health verdict as `check`, but for a person. It adds what can be restored and when the
-//! next backup is due.
+//! `status`: prints the same health verdict as `check`, but for a person. It adds what would be lost, what can be
+//! restored, the store's size and the drills.
 
 use clap::Args;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
+use quorate_advice::Flag;
 use quorate_advice::text::{ago, short_duration, short_id};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
@@ -16,13 +17,21 @@ use quorate_observe::agent_json::TwoClusters;
 use serde::Serialize;
 
 use super::check::{Assessment, HealthFlags};
+use super::loss::Loss;
 use super::print;
 use crate::daemon::{ActiveAgent, DefragOutcome, DefragStatus};
+
+const QUARTER_DAYS: i64 = 92;
+/// Enough for a quarter of weekly drills.
+const DRILLS_NAMED_MAX: usize = 14;
 
 #[derive(Args, Debug)]
 pub struct StatusCommand {
     #[command(flatten)]
     flags: HealthFlags,
+    /// Also show the timelines, and every drill that the store remembers
+    #[arg(long, short)]
+    verbose: bool,
 }
 
 #[derive(Default, Serialize)]
@@ -36,12 +45,16 @@ struct Report {
     /// Whose backups were judged, for a person.
     #[serde(skip)]
     cluster: String,
+    would_lose: Option<Loss>,
+    size_bytes: Option<u64>,
     last_backup: Option<LastBackup>,
     #[serde(flatten)]
     offer: Offer,
     earlier: Option<Earlier>,
     recorded_at: Option<Timestamp>,
     last_drill: Option<PassedDrill>,
+    /// The last one that passed on each day, oldest first.
+    drills: Vec<PassedDrill>,
     drill_fails: Option<Failure>,
     agent: Option<ActiveAgent>,
     stores: Vec<StoreSummary>,
@@ -57,6 +70,17 @@ struct Earlier {
 }
 
 impl Earlier {
+    fn text(&self, is_verbose: bool) -> String {
+        let since = print::time_after(self.since);
+        let until = print::time_after(self.until);
+        let period = if since == until { since } else { format!("points from {since} to {until}") };
+        if is_verbose {
+            format!("{period}, with {} {}", Flag::ClusterId, self.timeline)
+        } else {
+            format!("{period}; -v shows how")
+        }
+    }
+
     fn of(catalogue: &Catalogue, current: &str, keys: &Keys) -> Option<Self> {
         let unbroken = catalogue.unbroken_timelines(current);
         let related = catalogue.related_timelines(current).into_iter().rev();
@@ -91,13 +115,13 @@ impl StatusCommand {
         }
         match ui.format() {
             Output::Json => ui.json(&report),
-            Output::Table => report.print(ui, Timestamp::now()),
+            Output::Table => report.print(ui, self.verbose, Timestamp::now()),
         }
         verdict
     }
 
     async fn fill(&self, report: &mut Report, context: &Context) -> Result<()> {
-        let Assessment { catalogue, health, offer, agent, warning } =
+        let Assessment { catalogue, health, offer, stored, agent, warning } =
             self.flags.assess(Some(&context.connection), &context.place).await?;
         let (newest, timeline) = (&health.newest, health.newest.cluster_id.as_str());
         report.problems = health.problems.iter().map(|(_, problem)| problem.to_string()).collect();
@@ -114,6 +138,12 @@ impl StatusCommand {
         report.recorded_at = health.recorded.map(|recorded| recorded.at);
         (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
         report.offer = offer;
+        if let Some(stored) = stored {
+            let loss = Loss::measure(stored, &catalogue, timeline, &context.connection).await;
+            report.would_lose = Some(loss);
+        }
+        report.size_bytes = Some(catalogue.size_bytes);
+        report.drills = catalogue.passed_drills(timeline);
         let keys = self.flags.store.keys().unwrap_or_default();
         report.earlier = Earlier::of(&catalogue, timeline, &keys);
         report.two_clusters.clone_from(&health.two_clusters);
@@ -153,8 +183,24 @@ fn defrag_text(defrag: &DefragStatus, now: Timestamp) -> String {
     last.into_iter().chain([next]).collect::<Vec<_>>().join("; ")
 }
 
+fn row(ui: &Ui, label: &str, text: &str) {
+    ui.write(ui.wrap(&format!("{label:16}"), text));
+}
+
+impl LastBackup {
+    fn text(&self, now: Timestamp) -> String {
+        let when = match (self.without_quorum_at, self.at) {
+            (Some(at), _) => format!("{} from a member without quorum", ago(at, now)),
+            (None, Some(at)) => ago(at, now),
+            (None, None) => "age unknown".to_owned(),
+        };
+        let omitted = if self.lacks_v2_keys { ", without v2 keys" } else { "" };
+        format!("{when}, {}, revision {}{omitted}", print::bytes(self.size_bytes), self.revision)
+    }
+}
+
 impl Report {
-    fn print(&self, ui: &Ui, now: Timestamp) {
+    fn print(&self, ui: &Ui, is_verbose: bool, now: Timestamp) {
         let verdict = match (self.healthy, &self.warning) {
             _ if self.two_clusters.is_some() => "CRITICAL",
             (false, _) => "FAILING",
@@ -163,22 +209,17 @@ impl Report {
         };
         ui.print(format!("{verdict}  {}", self.store));
         let Some(backup) = &self.last_backup else { return };
-        let row = |label: &str, text: &str| ui.write(ui.wrap(&format!("{label:16}"), text));
-        let when = match (backup.without_quorum_at, backup.at) {
-            (Some(at), _) => format!("{} from a member without quorum", ago(at, now)),
-            (None, Some(at)) => ago(at, now),
-            (None, None) => "age unknown".to_owned(),
-        };
-        let size = print::bytes(backup.size_bytes);
-        let omitted = if backup.lacks_v2_keys { ", without v2 keys" } else { "" };
+        let row = |label: &str, text: &str| row(ui, label, text);
         row("Cluster", &self.cluster);
-        row("Last backup", &format!("{when}, {size}, revision {}{omitted}", backup.revision));
+        if is_verbose && let Some(timeline) = &self.timeline {
+            row("Timeline", timeline);
+        }
+        let loss = self.would_lose.as_ref().map_or("unknown".to_owned(), |loss| loss.text(now));
+        let v2_keys = if backup.lacks_v2_keys { "the v2 keys; otherwise " } else { "" };
+        row("Would lose", &format!("{v2_keys}{loss}"));
         row("Can restore to", &self.restorable_text(now));
-        if let Some(Earlier { timeline, since, until }) = &self.earlier {
-            let (since, until) = (print::time_after(*since), print::time_after(*until));
-            let period =
-                if since == until { since } else { format!("points from {since} to {until}") };
-            row("Before that", &format!("{period}, with --cluster-id {timeline}"));
+        if let Some(earlier) = &self.earlier {
+            row("Before that", &earlier.text(is_verbose));
         }
         for (index, key) in self.offer.keys.iter().enumerate() {
             row("Needs key", &key_text(key, index == 0));
@@ -189,20 +230,21 @@ impl Report {
                 &format!("{n} objects in {class}, which must be retrieved before a restore"),
             );
         }
-        let drill = self.last_drill.as_ref().map(|drill| format!("passed {}", ago(drill.at, now)));
-        row(
-            "Last drill",
-            &match (&self.drill_fails, drill) {
-                (Some(_), Some(earlier)) => format!("failed; an earlier one {earlier}"),
-                (Some(_), None) => "failed".to_owned(),
-                (None, drill) => drill.unwrap_or("none".to_owned()),
-            },
-        );
+        if self.stores.is_empty() {
+            row("Store size", &print::bytes(self.size_bytes.unwrap_or_default()));
+        }
+        for summary in &self.stores {
+            match summary.error {
+                Some(_) => row("Store", &summary.to_string()),
+                None => row("Store", &format!("{summary}; {}", print::bytes(summary.size_bytes))),
+            }
+        }
+        self.print_drills(ui, is_verbose, now);
+        row("Last backup", &backup.text(now));
         row("Next backup", &self.next_backup_text(now));
         if let Some(defrag) = self.agent.as_ref().and_then(|agent| agent.defrag.as_ref()) {
             row("Defragmentation", &defrag_text(defrag, now));
         }
-        self.stores.iter().for_each(|summary| row("Store", &summary.to_string()));
         // The first problem is printed last, as the command's error.
         self.problems.iter().skip(1).for_each(|problem| row("Also failing", problem));
         // The agent may have found the same problem, which is not printed twice.
@@ -213,6 +255,40 @@ impl Report {
         }
     }
 
+    fn print_drills(&self, ui: &Ui, is_verbose: bool, now: Timestamp) {
+        let passed = self.last_drill.as_ref().map(|drill| format!("passed {}", ago(drill.at, now)));
+        let last = match (&self.drill_fails, passed) {
+            (Some(_), Some(earlier)) => format!("failed; an earlier one {earlier}"),
+            (Some(_), None) => "failed".to_owned(),
+            (None, Some(passed)) => passed,
+            (None, None) if self.drills.is_empty() => "none".to_owned(),
+            (None, None) => "none since the cluster's data was replaced".to_owned(),
+        };
+        row(ui, "Last drill", &last);
+        if is_verbose {
+            for PassedDrill { id, at } in self.drills.iter().rev() {
+                row(ui, "Drill passed", &format!("{}, of backup {id}", print::time(*at)));
+            }
+        } else if let Some(text) = self.quarter_text(now) {
+            row(ui, "Drills passed", &text);
+        }
+    }
+
+    /// `None` if it would only repeat the last drill.
+    fn quarter_text(&self, now: Timestamp) -> Option<String> {
+        let start = now - SignedDuration::from_hours(24 * QUARTER_DAYS);
+        let recent = Vec::from_iter(self.drills.iter().filter(|drill| drill.at >= start));
+        if recent.iter().all(|drill| Some(*drill) == self.last_drill.as_ref()) {
+            return None;
+        }
+        let count = format!("on {} of the last {QUARTER_DAYS} days", recent.len());
+        if recent.len() > DRILLS_NAMED_MAX {
+            return Some(format!("{count}; -v lists them"));
+        }
+        let days = recent.iter().map(|drill| drill.at.strftime("%b %-d").to_string());
+        Some(format!("{count}: {}", Vec::from_iter(days).join(", ")))
+    }
+
     fn restorable_text(&self, now: Timestamp) -> String {
         let Offer { restorable, any_time, oldest_backup_at, .. } = &self.offer;
         let Some(window) = restorable else { return "nothing recent".to_owned() };
@@ -221,12 +297,8 @@ impl Report {
             oldest.filter(|text| *text != print::time_after(since))
         };
         if !window.has_deltas && self.recorded_at.is_none() {
-            let older = oldest_before(window.since)
-                .map(|at| format!(". `list` shows earlier points, back to {at}"));
-            return format!(
-                "the time of a backup; later changes are not recorded{}",
-                older.unwrap_or_default()
-            );
+            let oldest = print::time_after(oldest_backup_at.unwrap_or(window.since));
+            return format!("the time of a backup, back to {oldest}; no deltas are recorded");
         }
         let (since, until) = any_time
             .as_ref()
@@ -248,7 +320,8 @@ impl Report {
                 )
             }
         };
-        let older = oldest_before(since).map(|at| format!("; with gaps, back to {at}"));
+        // Backups outlast their deltas, and may be older than the first delta.
+        let older = oldest_before(since).map(|at| format!("; older backups go back to {at}"));
         newest + &older.unwrap_or_default()
     }
 
@@ -288,6 +361,17 @@ mod tests {
             report.restorable_text(until)
         };
         assert_eq!(text(5_100), "any revision from 1970-01-01 00:00:06Z to just now");
-        assert!(text(4_900).ends_with("; with gaps, back to 1970-01-01 00:00:05Z"));
+        assert!(text(4_900).ends_with("; older backups go back to 1970-01-01 00:00:05Z"));
+    }
+
+    #[test]
+    fn a_quarter_of_daily_drills_takes_one_line() {
+        let now = Timestamp::constant(1_799_000_000, 0);
+        let drill = |days: i64| PassedDrill {
+            id: String::new(),
+            at: now - SignedDuration::from_hours(24 * days - 1),
+        };
+        let report = Report { drills: (1..=184).rev().map(drill).collect(), ..Report::default() };
+        assert_eq!(report.quarter_text(now).unwrap(), "on 92 of the last 92 days; -v lists them");
     }
 }

@@ -54,7 +54,7 @@ async fn status_follows_the_store_and_the_agent() {
     .await;
     let shown = store.backup(&["status"]).await.ok().stdout;
     assert!(shown.starts_with("OK  ") && shown.contains("Next backup     in "), "{shown}");
-    assert_eq!(shown.lines().count(), 6, "{shown}");
+    assert_eq!(shown.lines().count(), 8, "{shown}");
 
     let strict = store.with("--max-drill-age", "1h").with("--output", "json");
     let (shown, checked) = (strict.backup(&["status"]).await, strict.backup(&["check"]).await);

@@ -71,6 +71,7 @@ mod setup;
 mod setup_keys;
 mod setup_settings;
 mod standard_tools;
+mod status;
 mod store_access;
 mod store_errors;
 mod support;

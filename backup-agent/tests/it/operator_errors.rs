@@ -156,5 +156,7 @@ async fn a_backup_before_an_upgrade_outlasts_its_hour_and_a_recovery() {
     let restored = Cluster::boot("3.7.4", &data_dir, "default").await;
     store.at(&restored).backup(&["now"]).await.ok();
     let shown = store.backup(&["status"]).await.ok().stdout;
-    assert!(shown.contains("Before that") && shown.contains(&format!("{old}.1")), "{shown}");
+    assert!(shown.contains("Before that") && !shown.contains("--cluster-id"), "{shown}");
+    let shown = store.backup(&["status", "-v"]).await.ok().stdout;
+    assert!(shown.contains("--cluster-id") && shown.contains(&format!("{old}.1")), "{shown}");
 }

@@ -3,7 +3,8 @@
 use quorate_cluster::audit::{Dated, Gap, GapKind};
 use quorate_cluster::plan::Progress;
 use quorate_host::examination::BackupService;
-use quorate_observe::{ClusterSnapshot, samples};
+use quorate_observe::agent_json::Stored;
+use quorate_observe::{ClusterSnapshot, Value, samples};
 use quorate_tui::app::{App, Effect, Settings, World};
 
 use super::session::Session;
@@ -73,6 +74,23 @@ fn without_profile(service: BackupService) -> Session {
     let look = super::appearance(quorate_tui::style::ThemeName::Dark, true);
     let world = World::new(Settings::new(Vec::new()), look, cluster.at);
     Session::from(App::new(world)).on_snapshot(cluster)
+}
+
+#[test]
+fn the_backup_tile_shows_what_would_be_lost() {
+    let with = |n_behind: i64, change: fn(&mut ClusterSnapshot)| {
+        let mut cluster = samples::healthy();
+        let revision = cluster.revision.known().expect("a revision") - n_behind;
+        let complete_at = cluster.at - std::time::Duration::from_secs(8);
+        let backup = cluster.audit.backup.as_mut().expect("a lookup");
+        backup.result.as_mut().expect("a status").stored = Some(Stored { revision, complete_at });
+        change(&mut cluster);
+        open(cluster)
+    };
+    with(0, |_| {}).shows("BACKUP no loss");
+    with(30, |_| {}).shows("BACKUP loses 8s");
+    with(-30, |_| {}).shows("BACKUP 12m old");
+    with(0, |cluster| cluster.revision = Value::unknown("no response")).shows("BACKUP 12m old");
 }
 
 #[test]

@@ -110,6 +110,14 @@ pub struct Window {
     pub has_deltas: bool,
 }
 
+/// The newest state that a store can restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stored {
+    pub revision: i64,
+    /// It has every write from before this time.
+    pub complete_at: Timestamp,
+}
+
 /// A test restore that passed. The agent also keeps this in the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PassedDrill {
@@ -125,6 +133,9 @@ pub struct StoreSummary {
     pub store: String,
     #[serde(default)]
     pub n_backups: usize,
+    /// Of all its objects, whichever cluster they belong to.
+    #[serde(default)]
+    pub size_bytes: u64,
     /// Start of its newest valid backup.
     pub newest_at: Option<Timestamp>,
     /// The newest revision that it can restore without the other stores.
@@ -234,6 +245,7 @@ pub struct Checked {
     /// `None` if no usable backup was found. Required, so that other JSON does not read as a passed check.
     #[serde(deserialize_with = "Option::deserialize")]
     pub age_seconds: Option<i64>,
+    pub stored: Option<Stored>,
     pub two_clusters: Option<TwoClusters>,
 }
 
@@ -244,6 +256,9 @@ pub struct StatusSummary {
     // Required, so that an unrelated JSON file does not read as "no backup".
     #[serde(deserialize_with = "Option::deserialize")]
     pub last_success_at: Option<Timestamp>,
+    pub last_backup_id: Option<String>,
+    pub recorded_revision: Option<i64>,
+    pub recorded_at: Option<Timestamp>,
     pub problem: Option<String>,
     pub warning: Option<String>,
     pub timeline: Option<String>,

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::MemberId;
-use crate::agent_json::TwoClusters;
+use crate::agent_json::{Stored, TwoClusters};
 
 /// The latest result of each check. `None` means that the check has not finished yet.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -226,6 +226,9 @@ pub struct BackupStatus {
     pub source: String,
     /// When the newest valid backup was taken. `None` if there is none.
     pub last_success: Option<Timestamp>,
+    /// With the deltas. `None` if the source does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored: Option<Stored>,
     /// The verdict of the agent or of `check`. `None` if the latter has passed, which does not show that an agent runs.
     pub is_agent_healthy: Option<bool>,
     /// Why the agent is not healthy, if the source gives a reason.

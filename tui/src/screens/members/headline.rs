@@ -1,5 +1,8 @@
 //! The top of the overview: the cluster's status and key metrics as tiles. A tile is a label with its value.
 
+use std::cmp::Ordering;
+
+use jiff::Timestamp;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
@@ -166,11 +169,27 @@ fn quorum(world: &World) -> Tile {
     Tile { label: "QUORUM", width, rank: 5, value }
 }
 
-/// The age of the last backup, highlighted if the `backup` rule warns. Another host may take backups that this one does not know of.
+/// What would be lost now. `None` unless the cluster's revision and a store without problems show it.
+fn loss(world: &World, last_backup_at: Timestamp) -> Option<String> {
+    let status = world.cluster.audit.backup.as_ref()?.result.as_ref().ok()?;
+    let stored = status.stored.filter(|_| status.is_agent_healthy != Some(false))?;
+    match world.cluster.revision.known()?.cmp(&stored.revision) {
+        Ordering::Equal => Some("no loss".into()),
+        Ordering::Greater => {
+            Some(format!("loses {}", world.short_age(stored.complete_at.max(last_backup_at))))
+        }
+        Ordering::Less => None,
+    }
+}
+
+/// What would be lost, or else the age of the last backup, highlighted if the `backup` rule warns.
+/// Another host may take backups that this one does not know of.
 fn backup(world: &World) -> (String, Style) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let text = match (&world.last_backup, world.backup_service()) {
-        (Some(Ok(Some(at))), _) => format!("{} old", world.short_age(*at)),
+        (Some(Ok(Some(at))), _) => {
+            loss(world, *at).unwrap_or_else(|| format!("{} old", world.short_age(*at)))
+        }
         (Some(Ok(None)), _) => "none".into(),
         (_, BackupService::Down) => "stopped".into(),
         _ if !may_have_local_agent(world) && world.local_members().next().is_some() => {

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::catalogue::notes::{Failure, Notes, PassedDrill};
+use crate::catalogue::notes::{Failure, Notes, PassedDrill, last_of_each_day};
 use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::replaced::replacement;
 use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
@@ -35,6 +35,8 @@ pub struct Catalogue {
     pub damaged: Vec<(String, String)>,
     /// Snapshots without a manifest: interrupted runs, or one that is running now.
     pub unfinished: Vec<StoredObject>,
+    /// Of all listed objects. A listing omits the old versions in a versioned bucket.
+    pub size_bytes: u64,
     /// Readable manifests whose snapshot is missing or truncated.
     pub(super) incomplete: Vec<Manifest>,
     /// Backups that turned out to be damaged when they were last downloaded.
@@ -410,6 +412,13 @@ impl Catalogue {
     pub fn last_drill(&self, timeline: &str) -> Option<&PassedDrill> {
         let timelines = self.unbroken_timelines(timeline).into_iter();
         timelines.filter_map(|name| self.notes(name).proved.as_ref()).max_by_key(|drill| drill.at)
+    }
+
+    /// The drills of this cluster and of its predecessor that the notes still have: the last of each day, oldest first.
+    pub fn passed_drills(&self, timeline: &str) -> Vec<PassedDrill> {
+        let notes = self.related_timelines(timeline).into_iter().map(|name| self.notes(name));
+        let all = notes.flat_map(|notes| notes.earlier_drills.iter().chain(&notes.proved));
+        last_of_each_day(all.cloned().collect())
     }
 
     /// A failed drill that no passed one has followed, and the timeline whose notes have it.

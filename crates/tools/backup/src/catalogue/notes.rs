@@ -1,7 +1,9 @@
-//! Status notes in the store, for `check` and other agents: whether pruning works, and how the last drill ended. Each
+//! Status notes in the store, for `check` and other agents: whether pruning works, and how the drills ended. Each
 //! timeline has one small object. A missing or damaged one is treated as empty.
 
 use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
 pub use quorate_observe::agent_json::PassedDrill;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +20,10 @@ pub struct Notes {
     pub pruning_fails: Option<Failure>,
     /// The last backup that was restored, booted and compared, and when.
     pub proved: Option<PassedDrill>,
+    /// The last drill that passed on each other day, oldest first. It includes those of earlier timelines, whose notes are
+    /// no longer read once their backups have expired.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_drills: Vec<PassedDrill>,
     /// Present from a failed scheduled drill until a drill passes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drill_fails: Option<Failure>,
@@ -39,6 +45,8 @@ pub struct Notes {
 
 /// The maximum number of successors, and of restored members.
 const REMEMBERED_MAX: usize = 50;
+/// Two quarters of daily drills, because a quarter is audited during the next. They take a third of [`SIZE_MAX`].
+const EARLIER_DRILLS_MAX: usize = 184;
 
 /// A member that was restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +79,18 @@ pub fn notes_object(timeline: &str) -> String {
     format!("{timeline}/notes.json")
 }
 
+fn day_of(drill: &PassedDrill) -> Date {
+    TimeZone::UTC.to_datetime(drill.at).date()
+}
+
+/// Oldest first.
+pub(super) fn last_of_each_day(mut drills: Vec<PassedDrill>) -> Vec<PassedDrill> {
+    drills.sort_by_key(|drill| std::cmp::Reverse(drill.at));
+    drills.dedup_by_key(|drill| day_of(drill));
+    drills.reverse();
+    drills
+}
+
 impl Notes {
     /// Call only if the store's listing contains the notes object.
     ///
@@ -82,6 +102,14 @@ impl Notes {
             Err(error) if error.is_unreadable_object() => Ok(Self::default()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Adds to `earlier_drills`. Set `proved` first.
+    pub fn remember_drills(&mut self, drills: impl IntoIterator<Item = PassedDrill>) {
+        let all = self.earlier_drills.drain(..).chain(drills).collect();
+        let mut earlier = last_of_each_day(all);
+        earlier.retain(|drill| Some(day_of(drill)) != self.proved.as_ref().map(day_of));
+        self.earlier_drills = earlier.split_off(earlier.len().saturating_sub(EARLIER_DRILLS_MAX));
     }
 
     /// Records a cluster that was restored from this one's backups.
@@ -110,5 +138,28 @@ impl Notes {
     pub async fn write(&self, store: &dyn SnapshotStore, timeline: &str) -> Result<()> {
         let bytes = serde_json::to_vec_pretty(self).expect("notes are plain data");
         store.put_bytes(&notes_object(timeline), bytes.into()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    #[test]
+    fn a_year_of_hourly_drills_leaves_two_quarters_in_a_readable_object() {
+        let start = Timestamp::constant(1_767_225_600, 123_456_789);
+        let mut notes = Notes::default();
+        for hour in 0..365 * 24 {
+            let id = "20260101T000000Z-1000000000000-1c4c047c".to_owned();
+            let at = start + SignedDuration::from_hours(hour);
+            let previous = notes.proved.replace(PassedDrill { id, at });
+            notes.remember_drills(previous);
+        }
+        let days = Vec::from_iter(notes.earlier_drills.iter().map(|it| day_of(it).to_string()));
+        assert_eq!(days.len(), EARLIER_DRILLS_MAX);
+        assert_eq!([&days[0], &days[EARLIER_DRILLS_MAX - 1]], ["2026-06-30", "2026-12-30"]);
+        assert!(serde_json::to_vec_pretty(&notes).unwrap().len() < SIZE_MAX as usize / 2);
     }
 }

@@ -56,7 +56,8 @@ impl Catalogue {
         let objects = store.list().await?;
         let sizes: Sizes<'_> =
             objects.iter().map(|object| (object.name.as_str(), object.size)).collect();
-        let mut catalogue = Self { read_at: now, ..Self::default() };
+        let size_bytes = sizes.values().sum();
+        let mut catalogue = Self { read_at: now, size_bytes, ..Self::default() };
         let with_manifest = catalogue.read_manifests(store, &objects, &sizes).await?;
         for object in &objects {
             if let Some(delta) = DeltaName::parse(&object.name, object.size) {

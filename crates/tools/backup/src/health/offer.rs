@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
+use quorate_observe::agent_json::Stored;
 use serde::Serialize;
 
 use crate::catalogue::Catalogue;
@@ -13,7 +14,7 @@ use crate::format::checkpoint::{Checkpoint, Gap};
 use crate::format::delta::DeltaName;
 use crate::format::encryption::{Keys, key_id};
 use crate::format::manifest::Manifest;
-use crate::resolve::{Window, windows_of};
+use crate::resolve::{Window, restorable_revision, windows_of};
 
 #[derive(Debug, Default, Serialize)]
 pub struct Offer {
@@ -77,6 +78,16 @@ impl Offer {
         let newest = catalogue.checkpoint(timeline).zip(offer.restorable.as_ref());
         offer.any_time = newest.and_then(|(checkpoint, window)| dated_period(checkpoint, window));
         offer
+    }
+
+    /// The newest state of `timeline`. `None` if it cannot be read, or is not known to have been complete at any time.
+    pub fn stored(&self, catalogue: &Catalogue, timeline: &str) -> Option<Stored> {
+        self.restorable.as_ref()?;
+        let revision = restorable_revision(catalogue, timeline);
+        let read = catalogue.checkpoint(timeline).and_then(|last| last.last_read(revision));
+        let read_at = read.map(|read| read.at).filter(|at| !catalogue.is_in_future(*at));
+        let complete_at = catalogue.confirmed_until(timeline, revision).max(read_at)?;
+        Some(Stored { revision, complete_at })
     }
 
     /// Adds what a timeline can restore, and returns whether an unreadable object limits that. `recorded` is set for the

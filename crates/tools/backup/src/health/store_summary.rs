@@ -39,6 +39,7 @@ pub async fn store_summaries(
         summaries.push(StoreSummary {
             store: replica.store.describe(),
             n_backups: timelines().flat_map(|name| catalogue.of_timeline(name)).count(),
+            size_bytes: catalogue.size_bytes,
             newest_at: timelines().filter_map(|name| catalogue.last_success(name)).max(),
             restorable_revision: restorable.filter(|revision| *revision > 0),
             error,

@@ -89,7 +89,9 @@ impl DrillReport {
     ) -> Result<PassedDrill> {
         let passed = PassedDrill { id: self.id.clone(), at: Timestamp::now() };
         let mut notes = catalogue.fresh_notes(store, &self.timeline).await;
-        (notes.proved, notes.drill_fails) = (Some(passed.clone()), None);
+        let previous = notes.proved.replace(passed.clone());
+        notes.remember_drills(catalogue.passed_drills(&self.timeline).into_iter().chain(previous));
+        notes.drill_fails = None;
         notes.write(store, &self.timeline).await.map(|()| passed)
     }
 }

@@ -289,6 +289,9 @@ pub async fn prune(
         // The timeline in which the last drill ran may just have lost its last backup.
         let drills = notes.proved.iter().chain(catalogue.last_drill(cluster_id));
         notes.proved = drills.max_by_key(|drill| drill.at).cloned();
+        if catalogue.current_timeline(cluster_of(cluster_id)) == Some(cluster_id) {
+            notes.remember_drills(catalogue.passed_drills(cluster_id));
+        }
         let failure = stored_notes.pruning_fails.as_ref().or(catalogue.pruning_failure(cluster_id));
         let since = failure.map_or_else(Timestamp::now, |failure| failure.since);
         notes.pruning_fails = error.clone().map(|error| Failure { since, error });

@@ -11,7 +11,7 @@ use quorate_host::installation::AgentPod;
 use super::{BackupStatus, Gap, GapKind};
 use crate::backups::BackupStore;
 use quorate_advice::text::printable;
-use quorate_observe::agent_json::{Checked, StatusSummary, cluster_of};
+use quorate_observe::agent_json::{Checked, StatusSummary, Stored, cluster_of};
 use quorate_observe::{ClusterId, without_user};
 
 /// Generous, because the store may be remote.
@@ -192,6 +192,12 @@ fn parse_status(
     now: Timestamp,
 ) -> Result<(BackupStatus, Option<ClusterId>), String> {
     let status: StatusSummary = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    // A backup's ID is its time, its revision and a random part.
+    let backed_up = status.last_backup_id.and_then(|id| id.split('-').nth(1)?.parse().ok());
+    let stored = newest_stored([
+        (backed_up, status.last_success_at),
+        (status.recorded_revision, status.recorded_at),
+    ]);
     let stopped_at = status.updated_at.filter(|at| now.duration_since(*at) > STATUS_STALE_AFTER);
     let problem = match stopped_at {
         Some(at) => Some(format!("the agent has not updated its status since {at:.0}")),
@@ -204,6 +210,7 @@ fn parse_status(
     let status = BackupStatus {
         source,
         last_success,
+        stored,
         is_agent_healthy,
         problem,
         warning: status.warning.map(|warning| printable(warning.as_bytes())),
@@ -214,6 +221,12 @@ fn parse_status(
     Ok((status, cluster))
 }
 
+/// Takes the revision and the time of the last backup, and those of the deltas.
+fn newest_stored(both: [(Option<i64>, Option<Timestamp>); 2]) -> Option<Stored> {
+    let known = both.into_iter().filter_map(|(revision, at)| revision.zip(at));
+    known.max().map(|(revision, complete_at)| Stored { revision, complete_at })
+}
+
 /// Parses the agent's `/metrics` page.
 fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     const PREFIX: &str = "quorate_backup_";
@@ -222,8 +235,13 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
         let line = samples.clone().find(|line| line.split([' ', '{']).next() == Some(name))?;
         line.split_whitespace().last()?.parse().ok()
     };
-    let last_success = value("last_success_timestamp_seconds")
-        .and_then(|seconds| Timestamp::from_second(seconds as i64).ok());
+    let time = |name: &str| Timestamp::from_second(value(name)? as i64).ok();
+    let revision = |name: &str| value(name).map(|revision| revision as i64);
+    let last_success = time("last_success_timestamp_seconds");
+    let stored = newest_stored([
+        (revision("last_revision"), last_success),
+        (revision("recorded_revision"), time("recorded_timestamp_seconds")),
+    ]);
     let is_agent_healthy = value("healthy").map(|flag| flag > 0.0);
     let is_agent_starting = value("starting").is_some_and(|flag| flag > 0.0);
     let has_key_loss = value("key_loss").is_some_and(|flag| flag > 0.0);
@@ -231,6 +249,7 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     Ok(BackupStatus {
         source,
         last_success,
+        stored,
         is_agent_healthy,
         is_agent_starting,
         has_key_loss,
@@ -255,12 +274,13 @@ async fn check(
         });
     };
     let checked = checked.map_err(|error| error.to_string().replace('\n', " "))?;
-    let Some(Checked { age_seconds, problem, warning, two_clusters, .. }) = checked else {
+    let Some(Checked { age_seconds, stored, problem, warning, two_clusters, .. }) = checked else {
         return Ok(no_backup);
     };
     let taken_at = |seconds| Timestamp::now().checked_sub(SignedDuration::from_secs(seconds));
     Ok(BackupStatus {
         last_success: age_seconds.map(taken_at).transpose().map_err(|error| error.to_string())?,
+        stored,
         // A store without problems does not prove that an agent is running.
         is_agent_healthy: problem.as_ref().map(|_| false),
         problem: problem.map(|problem| printable(problem.as_bytes())),
@@ -310,6 +330,26 @@ mod tests {
             r#"{"last_success_at":null,"updated_at":"2026-06-01T00:00:00Z","starting":true}"#;
         let is_starting = |now| parse_status(String::new(), text, now).unwrap().0.is_agent_starting;
         assert!(is_starting(at) && !is_starting(at + Duration::from_secs(600)));
+    }
+
+    #[test]
+    fn the_newest_stored_state_is_a_backup_or_a_delta() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let stored = |fields: &str| {
+            let text = format!(
+                r#"{{"last_success_at":"1970-01-01T00:00:05Z","last_backup_id":"19700101T000005Z-7-ab"{fields}}}"#
+            );
+            parse_status(String::new(), &text, at(9)).unwrap().0.stored
+        };
+        assert_eq!(stored(""), Some(Stored { revision: 7, complete_at: at(5) }));
+        let recorded = Some(Stored { revision: 12, complete_at: at(8) });
+        assert_eq!(
+            stored(r#","recorded_revision":12,"recorded_at":"1970-01-01T00:00:08Z""#),
+            recorded
+        );
+        let page =
+            "quorate_backup_recorded_revision 12\nquorate_backup_recorded_timestamp_seconds 8.5\n";
+        assert_eq!(parse_metrics(String::new(), page).unwrap().stored, recorded);
     }
 
     #[test]
