@@ -1,5 +1,8 @@
 //! `check`: the health verdict as an exit code. It needs only the store, so a monitor can run it on any host.
 
+use std::io::ErrorKind;
+use std::path::Path;
+
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Flag, Place};
@@ -130,6 +133,11 @@ impl HealthFlags {
     ) -> Result<Assessment> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
+        if connection.is_some_and(uses_service)
+            && let Some(directory) = store.directory()
+        {
+            require_readable(directory, &catalogue)?;
+        }
         let local = || local_agents_cluster().filter(|id| has_only_neighbours(&catalogue, id));
         let given = self.cluster_id.as_deref();
         let named = match connection {
@@ -173,6 +181,23 @@ impl HealthFlags {
     }
 }
 
+pub fn uses_service(connection: &Connection) -> bool {
+    connection.service_in_use().is_some()
+}
+
+/// Anybody may be able to list the service's store, but not the directories that the service has created in it.
+fn require_readable(store: &Path, catalogue: &Catalogue) -> Result<()> {
+    for timeline in catalogue.timelines().filter(|_| catalogue.backups.is_empty()) {
+        let directory = store.join(timeline);
+        if let Err(error) = directory.read_dir()
+            && error.kind() == ErrorKind::PermissionDenied
+        {
+            return Err(BackupError::io("list", &directory)(error));
+        }
+    }
+    Ok(())
+}
+
 fn checked(
     health: &Health,
     taken_at: Timestamp,
@@ -206,7 +231,10 @@ fn local_agents_cluster() -> Option<String> {
 impl CheckCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let Context { ui, place, connection, .. } = context;
-        let assessed = self.flags.assess(Some(connection), place).await;
+        let mut assessed = self.flags.assess(Some(connection), place).await;
+        if uses_service(connection) {
+            assessed = assessed.map_err(service::suggest_sudo);
+        }
         let Assessment { catalogue, health, stored, warning, .. } =
             assessed.inspect_err(|error| print_failure(error, ui))?;
         let Some(taken_at) = health.taken_at else {

@@ -8,6 +8,7 @@ use quorate_advice::{Call, Flag, Hint, Place};
 use quorate_backup::error::BackupError;
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Error, Result, Threads, Ui, block_on};
+use quorate_host::installation::ProblemKind;
 use quorate_input::environment;
 use quorate_observe::agent_json::{Rejected, Rejection};
 
@@ -17,7 +18,7 @@ use super::place::{flags_to_repeat, in_sidecar};
 use super::service_store::{Notes, merge_service};
 use super::settings::{Settings, map_flags, top_level};
 use super::variables::unknown_variable_warnings;
-use super::{help, logs, sources};
+use super::{help, logs, service, sources};
 
 /// `tree` is all of `quorate`, and `words` the whole line. Completes `context`, and starts logging.
 pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> Result<Command> {
@@ -108,6 +109,9 @@ pub(super) fn lacks_store(error: &clap::Error) -> bool {
 fn no_store(settings: &Settings, ui: &Ui) -> Error {
     if settings.values(Flag::Output).iter().any(|format| format == "json") {
         ui.json(&Rejected { error: Rejection::NoStore, message: None, hint: None });
+    }
+    if service::read().is_err_and(|problem| problem.kind == ProblemKind::PermissionDenied) {
+        return BackupError::configuration("no backup store is known", service::USE_SUDO).into();
     }
     let hint = Hint::from("Pass --store. To schedule backups on this host, run ")
         .code(Call::new(["backup", "setup"]).as_root());

@@ -1,10 +1,11 @@
 //! The settings of the packaged service or of this node's agent pod, for commands that are run by hand.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use quorate_advice::{Flag, variable_of};
-use quorate_backup::error::Result;
+use quorate_backup::error::{BackupError, Result, StoreFault};
 use quorate_backup::system::secret::is_blank;
 use quorate_host::installation::syntax::{parse_environment_file, parse_flags, parse_unit};
 use quorate_host::installation::{
@@ -60,6 +61,29 @@ pub const CREDENTIALS_DIR: &str = "/run/credentials/quorate-backup-agent.service
 pub const OLD_CREDENTIALS_DIR: &str = "/run/quorate-backup-agent.credentials";
 /// Starts the name of a credential that a variable refers to by its path.
 pub const FILE_CREDENTIAL: &str = "file-";
+
+pub const USE_SUDO: &str =
+    "Only root can use the service's settings and store. Run this with sudo.";
+
+/// Whether a command that uses the service's settings has failed only because its user may not read a file.
+pub fn needs_root(error: &BackupError) -> bool {
+    if rustix::process::geteuid().is_root() {
+        return false;
+    }
+    if let BackupError::Io { source, .. } = error {
+        return source.kind() == ErrorKind::PermissionDenied;
+    }
+    // A key in a closed directory looks like no key.
+    let is_closed = |file: &PathBuf| {
+        std::fs::File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    };
+    matches!(error.store_fault(), Some(StoreFault::Credentials | StoreFault::Permission))
+        && read_any().is_ok_and(|(_, service)| service.credentials.values().any(is_closed))
+}
+
+pub fn suggest_sudo(error: BackupError) -> BackupError {
+    if needs_root(&error) { error.with_hint(USE_SUDO) } else { error }
+}
 
 /// Resolves `path` under the host's root directory, which is `/` unless `QUORATE_HOST_ROOT` is set.
 pub fn on_host(path: &str) -> PathBuf {

@@ -54,7 +54,7 @@ pub async fn merge_service(
             return Ok((Connection::new(sources).map_err(convert)?, BTreeMap::new()));
         }
     };
-    let variables = service::variables(&service)?;
+    let variables = service::variables(&service).map_err(service::suggest_sudo)?;
     sources.service = Some(sources::of_service(name.clone(), &variables));
     let mut connection = Connection::new(sources).map_err(convert)?;
     if !STORE_FLAGS.into_iter().any(|flag| variables.contains_key(&flag.variable())) {

@@ -16,9 +16,9 @@ use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::TwoClusters;
 use serde::Serialize;
 
-use super::check::{Assessment, HealthFlags};
+use super::check::{Assessment, HealthFlags, uses_service};
 use super::loss::Loss;
-use super::print;
+use super::{print, service};
 use crate::daemon::{ActiveAgent, DefragOutcome, DefragStatus};
 
 const QUARTER_DAYS: i64 = 92;
@@ -37,6 +37,9 @@ pub struct StatusCommand {
 #[derive(Default, Serialize)]
 struct Report {
     healthy: bool,
+    /// This user may not read the store, which says nothing about the backups.
+    #[serde(skip)]
+    needs_root: bool,
     problems: Vec<String>,
     warning: Option<String>,
     two_clusters: Option<TwoClusters>,
@@ -110,6 +113,8 @@ impl StatusCommand {
         let mut report = Report { store: self.flags.store.describe(), ..Report::default() };
         let verdict = self.fill(&mut report, context).await;
         report.healthy = verdict.is_ok();
+        report.needs_root =
+            uses_service(&context.connection) && verdict.as_ref().is_err_and(service::needs_root);
         if report.problems.is_empty() {
             report.problems.extend(verdict.as_ref().err().map(ToString::to_string));
         }
@@ -117,7 +122,7 @@ impl StatusCommand {
             Output::Json => ui.json(&report),
             Output::Table => report.print(ui, self.verbose, Timestamp::now()),
         }
-        verdict
+        if report.needs_root { verdict.map_err(service::suggest_sudo) } else { verdict }
     }
 
     async fn fill(&self, report: &mut Report, context: &Context) -> Result<()> {
@@ -203,6 +208,7 @@ impl Report {
     fn print(&self, ui: &Ui, is_verbose: bool, now: Timestamp) {
         let verdict = match (self.healthy, &self.warning) {
             _ if self.two_clusters.is_some() => "CRITICAL",
+            _ if self.needs_root => "UNKNOWN",
             (false, _) => "FAILING",
             (true, Some(_)) => "WARNING",
             (true, None) => "OK",

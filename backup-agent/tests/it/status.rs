@@ -1,12 +1,16 @@
 //! The answers of `status`: what would be lost, how far back the store goes, its size, and the drills.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Cluster, Stage, assert_shows, put_many, text};
+use crate::support::{Agent, Cluster, S3Server, Stage, assert_shows, put_many, temp_dir, text};
+
+const NOBODY: u32 = 65_534;
 
 /// The text of `status`, without its line breaks and its alignment.
 async fn shown(agent: &Agent, flags: &[&str]) -> String {
@@ -80,4 +84,52 @@ async fn the_drills_of_a_quarter_outlast_a_recovery_and_the_backups_before_it() 
     fs::remove_dir_all(old).expect("removed");
     assert_shows(&shown(store, &[]).await, &["Last drill none since", &quarter]);
     assert_eq!(store.report(&["status"]).await["drills"][0]["id"], backup["id"]);
+}
+
+/// Root can read everything, so a test that runs as root runs the commands as `nobody`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_who_cannot_read_the_services_files_is_sent_to_sudo() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let s3 = S3Server::start().await;
+    let host = temp_dir();
+    let path = |name: &str| host.path().join(name);
+    let set_mode = |name: &str, mode| {
+        fs::set_permissions(path(name), PermissionsExt::from_mode(mode)).expect("a mode");
+    };
+    let backup = Agent::with_directory(&path("store")).at(&cluster).back_up().await;
+    let timeline = format!("store/{}", backup["cluster_id"].as_str().expect("an ID"));
+    let settings = "etc/default/quorate-backup-agent";
+    fs::create_dir_all(path("etc/default")).expect("a directory");
+    fs::create_dir(path("etc/quorate")).expect("a directory");
+    fs::write(path(settings), "").expect("written");
+    let user = Agent::default()
+        .with_variable("QUORATE_HOST_ROOT", text(host.path()))
+        .with_variable("HOME", "/nonexistent")
+        .with_variable("AWS_EC2_METADATA_DISABLED", "true");
+    let directory = format!("QUORATE_BACKUP_STORE={}\n", text(&path("store")));
+    let bucket =
+        format!("QUORATE_BACKUP_STORE=s3://backups/prod\nQUORATE_BACKUP_S3_ENDPOINT={}\n", s3.url);
+    for (store, closed, verdict) in [
+        (&directory, "store", "UNKNOWN"),
+        (&directory, timeline.as_str(), "UNKNOWN"),
+        (&bucket, "etc/quorate", "UNKNOWN"),
+        (&directory, settings, ""),
+    ] {
+        for open in ["", "etc", "etc/default", "etc/quorate", "store", settings, timeline.as_str()]
+        {
+            set_mode(open, 0o755);
+        }
+        fs::write(path(settings), store).expect("written");
+        set_mode(closed, 0);
+        for (name, first_word) in [("status", verdict), ("check", "")] {
+            let mut command = user.command(&["backup", name]);
+            if rustix::process::geteuid().is_root() {
+                command.uid(NOBODY).gid(NOBODY);
+            }
+            let run = Agent::finish(command).await;
+            assert_shows(&run.stderr, &["Run this with sudo."]);
+            assert_eq!(run.stdout.split(' ').next(), Some(first_word), "{closed}");
+            assert_ne!(run.code, 0);
+        }
+    }
 }
