@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
@@ -15,7 +16,7 @@ use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::health::{AgentState, Health, Limits, Offer, StoreSummary};
 use quorate_backup::resolve::select_timeline;
-use quorate_backup::store::StoreList;
+use quorate_backup::store::{SnapshotStore, StoreList};
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Output, Ui};
 use quorate_input::environment;
@@ -47,6 +48,7 @@ pub struct HealthFlags {
 }
 
 pub struct Assessment {
+    pub store: Arc<dyn SnapshotStore>,
     pub catalogue: Catalogue,
     pub health: Health,
     pub offer: Offer,
@@ -160,7 +162,15 @@ impl HealthFlags {
         let offer = health.offer(&catalogue, &self.store.keys().unwrap_or_default());
         let warning = health.warning().map(|warning| warning.render(place));
         let stored = offer.stored(&catalogue, &health.newest.cluster_id);
-        Ok(Assessment { catalogue, health, offer, stored, agent: agent.ok().flatten(), warning })
+        Ok(Assessment {
+            store,
+            catalogue,
+            health,
+            offer,
+            stored,
+            agent: agent.ok().flatten(),
+            warning,
+        })
     }
 
     /// What `check` reports, or `None` if the store has no backup. Only invalid settings are an error.

@@ -3,8 +3,8 @@
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
-use quorate_advice::Flag;
 use quorate_advice::text::{ago, short_duration, short_id};
+use quorate_advice::{Call, Flag, Place};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
 use quorate_backup::error::Result;
@@ -19,7 +19,7 @@ use serde::Serialize;
 use super::check::{Assessment, HealthFlags, uses_service};
 use super::loss::Loss;
 use super::{print, service};
-use crate::daemon::{ActiveAgent, DefragOutcome, DefragStatus};
+use crate::daemon::{ActiveAgent, DefragOutcome, DefragStatus, members_without_agent};
 
 const QUARTER_DAYS: i64 = 92;
 /// Enough for a quarter of weekly drills.
@@ -60,6 +60,7 @@ struct Report {
     drills: Vec<PassedDrill>,
     drill_fails: Option<Failure>,
     agent: Option<ActiveAgent>,
+    members_without_agent: Vec<String>,
     stores: Vec<StoreSummary>,
 }
 
@@ -120,13 +121,13 @@ impl StatusCommand {
         }
         match ui.format() {
             Output::Json => ui.json(&report),
-            Output::Table => report.print(ui, self.verbose, Timestamp::now()),
+            Output::Table => report.print(context, self.verbose, Timestamp::now()),
         }
         if report.needs_root { verdict.map_err(service::suggest_sudo) } else { verdict }
     }
 
     async fn fill(&self, report: &mut Report, context: &Context) -> Result<()> {
-        let Assessment { catalogue, health, offer, stored, agent, warning } =
+        let Assessment { store, catalogue, health, offer, stored, agent, warning } =
             self.flags.assess(Some(&context.connection), &context.place).await?;
         let (newest, timeline) = (&health.newest, health.newest.cluster_id.as_str());
         report.problems = health.problems.iter().map(|(_, problem)| problem.to_string()).collect();
@@ -147,6 +148,7 @@ impl StatusCommand {
             let loss = Loss::measure(stored, &catalogue, timeline, &context.connection).await;
             report.would_lose = Some(loss);
         }
+        report.members_without_agent = members_without_agent(&store, cluster_of(timeline)).await;
         report.size_bytes = Some(catalogue.size_bytes);
         report.drills = catalogue.passed_drills(timeline);
         let keys = self.flags.store.keys().unwrap_or_default();
@@ -169,6 +171,15 @@ fn cluster_text(backup: &Manifest) -> String {
 fn key_text(key: &NeededKey, is_newest: bool) -> String {
     let names = describe_recipients(&key.recipients, " or ");
     if is_newest { names } else { format!("{names}, until {}", print::time(key.until)) }
+}
+
+fn lacking_text(members: &[String], place: &Place) -> String {
+    let hosts = format!("on the host of {}", members.join(", "));
+    if place.workload().is_some() {
+        return hosts;
+    }
+    let setup = Call::new(["backup", "setup"]).as_root().elsewhere().line(place);
+    format!("{hosts}; run `{setup}` there")
 }
 
 fn defrag_text(defrag: &DefragStatus, now: Timestamp) -> String {
@@ -205,7 +216,8 @@ impl LastBackup {
 }
 
 impl Report {
-    fn print(&self, ui: &Ui, is_verbose: bool, now: Timestamp) {
+    fn print(&self, context: &Context, is_verbose: bool, now: Timestamp) {
+        let ui = &context.ui;
         let verdict = match (self.healthy, &self.warning) {
             _ if self.two_clusters.is_some() => "CRITICAL",
             _ if self.needs_root => "UNKNOWN",
@@ -248,6 +260,9 @@ impl Report {
         self.print_drills(ui, is_verbose, now);
         row("Last backup", &backup.text(now));
         row("Next backup", &self.next_backup_text(now));
+        if !self.members_without_agent.is_empty() {
+            row("No agent known", &lacking_text(&self.members_without_agent, &context.place));
+        }
         if let Some(defrag) = self.agent.as_ref().and_then(|agent| agent.defrag.as_ref()) {
             row("Defragmentation", &defrag_text(defrag, now));
         }

@@ -75,6 +75,9 @@ async fn health(
     if let Some(warning) = &status.warning {
         body["warning"] = warning.as_str().into();
     }
+    if !status.members_without_agent.is_empty() {
+        body["members_without_agent"] = status.members_without_agent.clone().into();
+    }
     let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
 }

@@ -169,6 +169,8 @@ pub struct Status {
     /// Why this agent cannot follow the cluster's policy.
     #[serde(skip)]
     pub policy_problem: Option<String>,
+    /// The names of the members on whose hosts no agent is known.
+    pub members_without_agent: Vec<String>,
     /// Set while a backup is late. The text says what is delaying it.
     pub overdue: Option<String>,
     /// The current timeline, as `--cluster-id` takes it.

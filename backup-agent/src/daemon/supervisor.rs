@@ -24,6 +24,7 @@ use super::notifications::Notifications;
 use super::policy::Follower;
 use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
+use super::roster::Attendance;
 use super::state::{Daemon, DaemonOptions};
 use super::status_file::{DaemonState, Report, Role, Status, StatusFile};
 use super::{member_files, store_outage, watchdog};
@@ -63,6 +64,8 @@ impl Daemon {
             let campaign =
                 Election::new(reloader.subscribe(), follower.clone(), status.clone(), &options);
             election.spawn(campaign.run(contacts, decisions.clone(), resign.clone()));
+            let attendance = Attendance::new(reloader.subscribe(), status.clone(), &options);
+            election.spawn(attendance.run(decisions.subscribe(), resign.clone()));
             let fence = Fence {
                 connections: reloader.subscribe(),
                 notifications: notifications.clone(),
@@ -263,6 +266,7 @@ fn mirror_active_agent(status: &mut Status, decision: &Decision, place: &Place) 
         key_loss: report.key_loss,
         two_clusters: report.two_clusters,
         defrag: report.defrag,
+        members_without_agent: std::mem::take(&mut status.members_without_agent),
         pid: status.pid,
         n_stored: status.n_stored,
         n_failed: status.n_failed,

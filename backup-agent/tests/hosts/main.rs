@@ -1,5 +1,6 @@
 //! Tests on hosts with systemd, sshd and a kubelet (`testbed::hosts`). They need root, for namespaces.
 
+mod agents;
 mod containers;
 mod lasting_backups;
 mod layouts;

@@ -267,4 +267,6 @@ pub struct StatusSummary {
     pub starting: bool,
     pub two_clusters: Option<TwoClusters>,
     pub key_loss: Option<String>,
+    #[serde(default)]
+    pub members_without_agent: Vec<String>,
 }

@@ -245,4 +245,7 @@ pub struct BackupStatus {
     /// Whether most keys have disappeared, and nobody has acknowledged that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_key_loss: bool,
+    /// The names of the members on whose hosts the agent knows of no other.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members_without_agent: Vec<String>,
 }

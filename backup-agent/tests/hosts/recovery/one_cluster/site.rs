@@ -176,7 +176,10 @@ impl Site {
                 for entry in path.read_dir()? {
                     pending.push(entry?.path());
                 }
-            } else if !path.to_string_lossy().contains("lease.json") {
+            } else if !["lease.json", "agents.json"]
+                .iter()
+                .any(|name| path.to_string_lossy().contains(name))
+            {
                 objects.insert(path.clone(), std::fs::read(path)?);
             }
         }

@@ -145,6 +145,8 @@ async fn add_reasons(status: &mut BackupStatus, url: &str) {
     };
     status.problem = text("reason");
     status.warning = text("warning");
+    status.members_without_agent =
+        serde_json::from_value(health["members_without_agent"].clone()).unwrap_or_default();
 }
 
 fn failing_pod(source: &BackupSource, place: &Place) -> Option<BackupStatus> {
@@ -217,6 +219,7 @@ fn parse_status(
         is_agent_starting,
         two_clusters,
         has_key_loss: status.key_loss.is_some() && stopped_at.is_none(),
+        members_without_agent: status.members_without_agent,
     };
     Ok((status, cluster))
 }

@@ -1,7 +1,7 @@
 //! Reports the verdict of the backup agent or of its `check`, without separate thresholds.
 
 use jiff::SignedDuration;
-use quorate_advice::{Repair, Step, Title};
+use quorate_advice::{Call, Repair, Step, Title};
 use quorate_host::examination::{BACKUP_UNIT, BackupService};
 
 use super::coverage::not_audited;
@@ -77,6 +77,41 @@ pub(super) fn backup(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         .advice(next)
         .steps(cluster, show_cause(cluster), [Step::ExplainBackups]);
     Verdict::Checked(vec![finding])
+}
+
+/// Only a note, because one agent backs up the whole cluster.
+pub(super) fn hosts_without_agent(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let others = &cluster.audit.other_hosts;
+    let views =
+        || std::iter::once(cluster).chain(others.iter().filter_map(|it| it.view.as_deref()));
+    let mut statuses = views().filter_map(|view| view.audit.backup.as_ref()?.result.as_ref().ok());
+    let reported = &statuses.find(|it| it.is_agent_healthy == Some(true))?.members_without_agent;
+    // A host that was examined shows its agent sooner than the store does, and also one of 0.4.0.
+    let runs_agent = |id| {
+        views().any(|view| {
+            let service = view.audit.host.as_ref().map(|host| host.backup_service);
+            service == Some(BackupService::Running) && view.local_member(id).is_some()
+        })
+    };
+    // A host that is down has its own finding.
+    let lacking = cluster.members.iter().filter(|member| {
+        reported.contains(&member.name) && member.state.is_alive() && !runs_agent(member.id)
+    });
+    let names = Vec::from_iter(lacking.map(|member| cluster.label_of(member.id))).join(", ");
+    if names.is_empty() {
+        return None;
+    }
+    let advice = if cluster.place().workload().is_some() {
+        "Check why the DaemonSet has no ready pod there.".to_owned()
+    } else {
+        let setup = Call::new(["backup", "setup"]).as_root().elsewhere().line(cluster.place());
+        format!(
+            "Run `{setup}` there, with the same store. An agent of 0.4.0 only needs an upgrade."
+        )
+    };
+    let title = format!("no backup agent is known on the host of {names}");
+    let finding = Finding::new(Rule::Backup, Severity::Info, title).subject("agents");
+    Some(finding.evidence("backups stop if the hosts that have an agent fail").advice(advice))
 }
 
 fn service_down(cluster: &ClusterSnapshot) -> Finding {

@@ -6,7 +6,7 @@ use quorate_host::examination::BackupService;
 
 use super::tests::{backup_status, found, report};
 use crate::audit::BackupStatus;
-use quorate_observe::{ClusterId, OtherHost, Value, samples};
+use quorate_observe::{ClusterId, ClusterSnapshot, OtherHost, Value, samples};
 
 #[test]
 fn age_of_the_last_backup() {
@@ -93,4 +93,29 @@ fn a_stopped_service_that_left_its_status_is_started() {
         backup_status(s).is_agent_healthy = Some(false);
     });
     assert_eq!(report.findings[0].next_step().unwrap().title.to_string(), "start it");
+}
+
+#[test]
+fn a_host_without_an_agent_is_one_note_unless_it_is_down() {
+    let lack = |s: &mut ClusterSnapshot| {
+        backup_status(s).members_without_agent = vec!["n2".into(), "n3".into()];
+    };
+    let title = "no backup agent is known on the host of n2, n3";
+    assert_eq!(found(lack), ["info backup"]);
+    assert_eq!(report(lack).findings[0].title, title);
+
+    let mut view = samples::healthy();
+    lack(&mut view);
+    let over_ssh = report(|s| {
+        s.audit.backup = None;
+        let view = Some(Box::new(view));
+        s.audit.other_hosts = vec![OtherHost { name: Some("n1".into()), view, failure: None }];
+    });
+    assert_eq!(Vec::from_iter(over_ssh.findings.iter().map(|it| it.title.as_str())), [title]);
+
+    let one_down = report(|s| {
+        *s = samples::one_down();
+        lack(s);
+    });
+    assert!(one_down.findings.iter().any(|it| it.title.ends_with("on the host of n2")));
 }

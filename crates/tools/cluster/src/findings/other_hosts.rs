@@ -23,7 +23,9 @@ pub(super) fn add(report: &mut Report, cluster: &ClusterSnapshot, thresholds: &T
             kind: GapKind::MayHideWarning,
         }));
         let Some(view) = view else { continue };
-        let there = evaluate(view, thresholds);
+        let mut there = evaluate(view, thresholds);
+        // The note about hosts without an agent is made from all views together.
+        there.findings.retain(|it| (it.rule, it.severity) != (Rule::Backup, Severity::Info));
         // An agent on any host backs up the whole cluster.
         if let Some(backup) = there.passed.iter().find(|passed| passed.rule == Rule::Backup)
             && report.not_applicable.extract_if(.., |it| it.rule == Rule::Backup).count() > 0

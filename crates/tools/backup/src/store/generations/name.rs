@@ -4,8 +4,14 @@
 /// The subdirectory of a timeline that holds the later generations.
 pub const DIRECTORY: &str = "state";
 /// Every object that can be written hundreds of times must be listed here.
-const OVERWRITTEN: [&str; 5] =
-    ["checkpoint.json", "damaged.json", "index.json.zst", "lease.json", "notes.json"];
+const OVERWRITTEN: [&str; 6] = [
+    "agents.json",
+    "checkpoint.json",
+    "damaged.json",
+    "index.json.zst",
+    "lease.json",
+    "notes.json",
+];
 
 pub fn has_generations(name: &str) -> bool {
     name.split_once('/').is_some_and(|(_, file)| OVERWRITTEN.contains(&file))
