@@ -164,10 +164,18 @@ impl<'a> Session<'a> {
                 }
             }
             if stop.is_cancelled() {
-                let _ = tokio::time::timeout(DRAIN_TIMEOUT, self.catch_up()).await;
+                let _ = tokio::time::timeout(DRAIN_TIMEOUT, self.drain()).await;
                 return Err(Interruption::Stopped);
             }
             self.handle_new_backup()?;
+        }
+    }
+
+    /// Receives the last changes. If there are none, the checkpoint may be 30 s old, and the next recorder would take all
+    /// that time for a gap.
+    async fn drain(&mut self) {
+        if self.catch_up().await.is_ok() && self.recording.pending().is_none() {
+            _ = self.write_checkpoint().await;
         }
     }
 

@@ -8,7 +8,9 @@ use std::path::Path;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Cluster, S3Server, Stage, assert_shows, put_many, temp_dir, text};
+use crate::support::{
+    Agent, Cluster, Running, S3Server, Stage, assert_shows, put_many, temp_dir, text,
+};
 
 const NOBODY: u32 = 65_534;
 
@@ -84,6 +86,40 @@ async fn the_drills_of_a_quarter_outlast_a_recovery_and_the_backups_before_it() 
     fs::remove_dir_all(old).expect("removed");
     assert_shows(&shown(store, &[]).await, &["Last drill none since", &quarter]);
     assert_eq!(store.report(&["status"]).await["drills"][0]["id"], backup["id"]);
+}
+
+/// A second `setup` stops the agent, and takes a backup before the new one records.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_during_a_restart_of_the_agent_leaves_no_gap() {
+    let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    let first = put_many(client, "a", 5, 10).await;
+    let mut recorder = Running::recorder(agent, "200ms");
+    store.wait_for_backups(1).await;
+    store.wait_recorded(put_many(client, "b", 20, 10).await).await;
+    recorder.terminate();
+    let before = store.report(&["status"]).await;
+
+    let unwatched = put_many(client, "c", 5, 10).await;
+    put_many(client, "d", 30, 10).await;
+    agent.back_up().await;
+    let _recorder = Running::recorder(agent, "200ms");
+    let last = put_many(client, "e", 5, 10).await;
+    store.wait_recorded(last).await;
+
+    let after = store.report(&["status"]).await;
+    assert_eq!(after["restorable"]["from"], first);
+    assert_eq!(after["restorable"]["to"], last);
+    assert!(before["any_time"]["since"].is_string(), "{before:#}");
+    assert_eq!(after["any_time"]["since"], before["any_time"]["since"]);
+    assert_shows(&shown(agent, &[]).await, &["Would lose nothing Can restore to any time from"]);
+    for revision in [unwatched, last] {
+        let data_dir = dir.path().join(revision.to_string());
+        let restore = store.with("--data-dir", text(&data_dir));
+        let restore = restore.with("--revision", &revision.to_string());
+        let restored = restore.report(&["restore", "--bump-revision=0"]).await;
+        let hash = client.maintenance().hash_kv(revision).await.expect("a hash").hash;
+        assert_eq!(restored["hash_kv"], hash, "revision {revision}");
+    }
 }
 
 /// Root can read everything, so a test that runs as root runs the commands as `nobody`.

@@ -21,10 +21,15 @@ use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
 use crate::format::fingerprint::{Fingerprint, RowHash, StateDigest, Tail};
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, selector};
-use crate::resolve::{Target, resolve};
+use crate::resolve::{Target, resolve, windows};
 
 /// A running recorder confirms its position more often than this. After a longer pause, arrival times are unreliable.
 const STALL_THRESHOLD: SignedDuration = SignedDuration::from_secs(15);
+
+/// Limits on the changes that are recorded although a backup already has their result. They are held in memory until the
+/// watch has reached that backup, and delay the newer changes.
+const OVERTAKEN_REVISIONS_MAX: i64 = 100_000;
+const OVERTAKEN_BYTES_MAX: usize = 8 << 20;
 
 /// Why recording cannot continue without a new full backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -71,6 +76,11 @@ pub struct Recording {
     known_tail: Tail,
     /// The newest revision that the timeline is known to have reached.
     known_revision: i64,
+    /// The revision of the backup that this recording continues.
+    base_revision: i64,
+    /// The end of the deltas, if that backup was taken after it while no agent recorded, as by `setup` during the restart.
+    /// Recording resumes there if it can. Otherwise the revisions in between could never be restored.
+    overtaken: Option<Tail>,
     /// The changes that are not stored yet.
     pending: Delta,
     pending_bytes: usize,
@@ -119,6 +129,8 @@ impl Recording {
             timeline: timeline.to_owned(),
             known_tail: evidence.tail(),
             known_revision: evidence.tip,
+            base_revision: plan.base.snapshot.revision,
+            overtaken: overtaken_tail(catalogue, &plan.base, evidence.tip),
             evidence,
             pending: Delta { after: plan.last_revision(), ..Delta::default() },
             pending_bytes: 0,
@@ -182,8 +194,8 @@ impl Recording {
 
     /// Starts a new connection, and discards the changes that the previous connection had not stored.
     pub fn connect(&mut self, cluster: ClusterPosition) -> Result<WatchStart, NeedsBackup> {
-        let (stored, recorded) = (self.stored_revision(), self.known_revision);
         self.discard_pending();
+        let (stored, recorded) = (self.stored_revision(), self.known_revision);
         if cluster.revision < recorded {
             return Err(NeedsBackup::WentBack { now: cluster.revision, recorded });
         }
@@ -208,6 +220,7 @@ impl Recording {
         let compacted = hashes.iter().map(|hash| hash.compact_revision).max().unwrap_or_default();
         let is_replay_too_short = lacks_tail(compacted.max(cluster.compact_revision), recorded);
         if self.is_proved || (can_replay && !is_replay_too_short) {
+            self.include_overtaken(cluster.compact_revision);
             return Ok(WatchStart { revision: self.cursor, hash: None });
         }
         // A hash of an older revision is enough only if the watch replays the revisions after it.
@@ -217,6 +230,17 @@ impl Recording {
         });
         let hash = hash.ok_or(NeedsBackup::Unproved(recorded))?;
         Ok(WatchStart { revision: self.cursor, hash: Some(hash) })
+    }
+
+    /// Starts the next delta where the last one ended, if the cluster still has those changes.
+    fn include_overtaken(&mut self, compact_revision: i64) {
+        let Some(tail) = self.overtaken.clone() else { return };
+        let Some(last) = tail.as_slice().last().map(|last| last.revision) else { return };
+        if compact_revision <= last {
+            self.cursor = self.cursor.min(last);
+            self.tail = tail;
+            self.start_delta(last);
+        }
     }
 
     /// Continues with a watch that started at the revision `start` before `backup` was taken, and has stayed open since.
@@ -234,7 +258,7 @@ impl Recording {
     }
 
     fn discard_pending(&mut self) {
-        let stored = self.stored_revision();
+        let stored = self.stored_revision().max(self.base_revision);
         let older = self.known_tail.as_slice().iter().filter(|known| known.revision <= stored);
         self.tail = older.copied().collect();
         self.start_delta(stored);
@@ -307,6 +331,9 @@ impl Recording {
         let batch = Batch { at_ms: ceil_millis(at), events, is_late };
         self.pending_bytes += batch.encoded_len();
         self.pending.batches.push(batch);
+        if self.cursor < self.base_revision && self.pending_bytes > OVERTAKEN_BYTES_MAX {
+            self.discard_pending();
+        }
         Ok(())
     }
 
@@ -348,6 +375,7 @@ impl Recording {
     pub fn stored(&mut self) {
         (self.known_tail, self.known_revision) = (self.tail.clone(), self.pending.last());
         self.confirmed = self.unstored_read.take().or(self.confirmed);
+        self.overtaken = None;
         self.start_delta(self.known_revision);
     }
 
@@ -358,6 +386,8 @@ impl Recording {
 
     fn count_keys(&mut self, event: &Event) {
         match (event.r#type(), &event.kv) {
+            // The backup has counted it.
+            (_, Some(kv)) if kv.mod_revision <= self.base_revision => {}
             (EventType::Delete, _) => self.keys_now = self.keys_now.saturating_sub(1),
             (EventType::Put, Some(kv)) if kv.version == 1 => self.keys_now += 1,
             (EventType::Put, _) => {}
@@ -378,6 +408,18 @@ impl Recording {
         }
         has_lost
     }
+}
+
+/// The last recorded revisions, if `base` ends the timeline at `tip`, and no delta leads from them to it.
+fn overtaken_tail(catalogue: &Catalogue, base: &Manifest, tip: i64) -> Option<Tail> {
+    let checkpoint = catalogue.checkpoint(&base.cluster_id).filter(|it| it.interval.is_some())?;
+    let last = checkpoint.tail.as_slice().last()?.revision;
+    let is_overtaken = base.snapshot.revision == tip
+        && (1..=OVERTAKEN_REVISIONS_MAX).contains(&(tip - last))
+        && windows(catalogue, &base.cluster_id).iter().any(|window| window.to == last);
+    // Only then was the backup compared with all of them.
+    let is_continued = !lacks_tail(base.snapshot.compact_revision, last);
+    (is_overtaken && is_continued).then(|| checkpoint.tail.clone())
 }
 
 /// Returns the period in which changes have been dated so far, and the time up to which the store has them all.
