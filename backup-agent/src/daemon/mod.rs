@@ -48,6 +48,6 @@ pub use active_agent::ActiveAgent;
 pub use endpoints::serve;
 pub use members::MembersFile;
 pub use reload::{Connect, Connections, Reloader};
-pub use state::{Daemon, DaemonOptions, DefragOptions};
 pub use roster::members_without_agent;
+pub use state::{Daemon, DaemonOptions, DefragOptions};
 pub use status_file::{DefragOutcome, DefragStatus, Role, Status, StatusFile};
