@@ -147,6 +147,10 @@ impl OptionalStoreFlags {
         self.s3.keys()
     }
 
+    pub fn identity_file(&self) -> Option<&PathBuf> {
+        self.s3.identity_file.as_ref()
+    }
+
     pub fn set_identity_file(&mut self, path: PathBuf) {
         self.s3.identity_file = Some(path);
     }

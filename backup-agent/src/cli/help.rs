@@ -40,7 +40,7 @@ const LONG_HELP_ONLY: [&str; 9] = [
 /// The commands whose flags would not fit 40 lines, and the only flags in their `-h`.
 #[rustfmt::skip]
 const SHORT_HELP: &[(&[&str], &[&str])] = &[
-    (&["setup"], &["dry-run", "yes", "verbose", "endpoints", "store", "s3-endpoint", "encrypt-to", "schedule", "delta-every"]),
+    (&["setup"], &["dry-run", "yes", "verbose", "ssh", "endpoints", "store", "s3-endpoint", "encrypt-to", "schedule", "delta-every"]),
     (&["now"], &["pin", "endpoints", "cacert", "cert", "key", "store", "s3-endpoint", "encrypt-to"]),
     (&["run"], &["endpoints", "store", "schedule", "delta-every", "keep-daily", "print-config"]),
     (&["status", "check"], &["cluster-id", "max-age", "max-drill-age", "store", "s3-endpoint"]),
@@ -57,7 +57,7 @@ const SHORT_HELP: &[(&[&str], &[&str])] = &[
     (&["history"], &["namespace", "since", "limit", "deletions", "time", "live", "store"]),
     (&["restore-keys"], &["namespace", "all-keys", "dry-run", "yes", "overwrite", "undo", "time", "revision", "from-backup", "from-file", "store"]),
     (&["recover"], &["dry-run", "yes", "roll-back", "undo", "ssh", "member", "from-backup", "from-file", "time", "with-wal", "store"]),
-    (&["rejoin"], &["endpoints", "replace", "member", "dry-run", "verbose", "yes", "undo"]),
+    (&["rejoin"], &["endpoints", "replace", "member", "ssh", "dry-run", "verbose", "yes", "undo"]),
 ];
 
 /// Completes a top-level command.

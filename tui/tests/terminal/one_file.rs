@@ -109,8 +109,10 @@ fn recover_over_ssh(lab: &mut Lab) -> Result<()> {
     ensure!(screen.contains("Copying this program to node3"), "{screen}");
     ensure!(!screen.contains("Copying this program to node2"), "{screen}");
     lab.wait_for_voters(&[0, 1, 2])?;
-    // Only the checks at the end need it.
-    lab.hosts[0].run("scp /usr/local/bin/quorate node3:/usr/local/bin").map(drop)
+    // The third host's new agent has brought the file that the checks at the end need.
+    lab.hosts
+        .iter()
+        .try_for_each(|host| host.run("systemctl is-active quorate-backup-agent").map(drop))
 }
 
 /// A busy test host can have a slow disk, so any verdict is accepted.

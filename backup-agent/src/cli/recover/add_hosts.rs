@@ -3,25 +3,23 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use quorate_advice::text::{is_printable, short_id};
-use quorate_advice::{Call, Flag, Hint, Place};
-use quorate_client::Credentials;
+use quorate_advice::text::short_id;
+use quorate_advice::{Call, Flag, Place};
 use quorate_context::{Menu, Ui};
 use quorate_control::Hosts;
 use quorate_control::ssh::Destination;
 use quorate_net::is_loopback;
-use quorate_recovery::Operator;
+use quorate_recovery::MemberHost;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::{CommandError, CommandOutput, HostSurvey, Operation, OwnCommand};
+use quorate_recovery::host::{HostSurvey, Operation, OwnCommand, has_backup_service};
 use quorate_recovery::situation::{Growth, connections};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
-use super::backup_settings::{BackupSettings, retry_failed_backup};
+use super::backups::{THIS_HOST, login_variables, retry_failed_backup, steps_after};
 use super::dialogue::Dialogue;
 use super::rejoin::Rejoined;
 use super::screen::{next_text, plan_text, say, warnings};
-use super::terminal::Terminal;
+use crate::cli::setup::{BackupSettings, Protection, can_protect_this_host};
+use crate::cli::ssh::{run_json, show_failure};
 
 pub const ADD_HOSTS: &str = "Add hosts over ssh, with their backups…";
 
@@ -47,13 +45,6 @@ struct HostPlan<'a> {
     rejoin: Option<Rejoined>,
     /// `None` if the host has the service, or if there is no store that it can use.
     backups: Option<&'a BackupSettings>,
-}
-
-/// A part of the JSON that `setup` prints.
-#[derive(Deserialize)]
-struct SetUp {
-    is_service_started: bool,
-    warnings: Vec<String>,
 }
 
 /// A host that the operator has to finish.
@@ -117,8 +108,8 @@ impl Dialogue<'_> {
                 "Make this member advertise a client URL with this host's address.",
             ));
         }
-        let credentials = credential_variables(terminal, endpoint)?;
-        let backups = terminal.backup_settings().await?;
+        let credentials = login_variables(terminal, vec![endpoint.to_owned()])?;
+        let backups = terminal.backup_settings().await?.map(|it| it.with_login(&credentials));
         // With `--yes`, the dry run shows the plan that will run: it removes no member but this host's.
         let rejoin = Call::new(["rejoin"])
             .with_value(Flag::Output, "json")
@@ -141,7 +132,9 @@ impl Dialogue<'_> {
             }
         }
         plans.iter().for_each(|plan| ui.write_stderr(plan.text(ui, cluster_id)));
-        if plans.iter().any(|plan| plan.rejoin.is_some() || plan.backups.is_some()) {
+        let own = addition.plan_this_host();
+        if own.is_some() || plans.iter().any(|plan| plan.rejoin.is_some() || plan.backups.is_some())
+        {
             terminal.confirm(cluster_id)?;
             ui.note("");
         }
@@ -160,9 +153,12 @@ impl Dialogue<'_> {
             retry_failed_backup();
         }
         // Backups come last: `setup` saves the members' URLs, and an agent fails while one of them serves the old cluster.
-        for plan in joined {
-            unfinished.extend(Box::pin(addition.schedule_backups(plan)).await.err());
-        }
+        let lacking = joined.iter().filter(|plan| plan.backups.is_some()).map(|plan| MemberHost {
+            name: plan.name.clone(),
+            ssh: Some(plan.destination.clone()),
+        });
+        let lacking = Vec::from_iter(own.into_iter().chain(lacking));
+        next.extend(Box::pin(addition.protect(&lacking, cluster_id, &mut unfinished)).await);
         finish(ui, &unfinished, next)
     }
 }
@@ -192,7 +188,8 @@ impl<'a> Addition<'a> {
             return Err(self.not_joined(destination, &RecoveryError::refused(what, ""), task));
         };
         let command = self.command(self.rejoin.clone().with(Flag::DryRun));
-        let rejoin: Rejoined = run(self.connections, destination, command).await.map_err(failed)?;
+        let rejoin: Rejoined =
+            run_json(self.connections, Some(destination), command).await.map_err(failed)?;
         if rejoin.needs_edits {
             let what = format!("{destination}: its member's settings must be edited by hand");
             let task = "run this, which shows the lines to change";
@@ -201,6 +198,18 @@ impl<'a> Addition<'a> {
         let rejoin = rejoin.n_voters.is_none().then_some(rejoin);
         let backups = if survey.has_backup_service { None } else { self.backups.as_ref() };
         Ok(HostPlan { destination, name: member.setup.name().to_owned(), rejoin, backups })
+    }
+
+    /// Returns this host if it needs an agent too, and then prints that part of the plan.
+    fn plan_this_host(&self) -> Option<MemberHost> {
+        let settings = self.backups.as_ref()?;
+        if has_backup_service() || !can_protect_this_host() {
+            return None;
+        }
+        let changes = [settings.describe(THIS_HOST)];
+        let text = plan_text(self.ui, "This host has no agent.", &[("Changes", &changes)], &[]);
+        self.ui.write_stderr(text.replacen("\n\n", "\n", 1));
+        Some(MemberHost { name: THIS_HOST.to_owned(), ssh: None })
     }
 
     /// Returns what is left for the operator.
@@ -212,7 +221,7 @@ impl<'a> Addition<'a> {
         let name = &plan.name;
         let _progress = self.ui.spinner(format!("    adding {name}"));
         let rejoin = self.rejoin.clone().with_if(plan.backups.is_some(), Flag::SetupFollows);
-        let joined: Rejoined = run(self.connections, destination, self.command(rejoin))
+        let joined: Rejoined = run_json(self.connections, Some(destination), self.command(rejoin))
             .await
             .map_err(|error| self.not_joined(destination, &error, "fix this, and run"))?;
         let n_voters = joined.n_voters.unwrap_or_default();
@@ -220,31 +229,24 @@ impl<'a> Addition<'a> {
         Ok(joined.afterwards.iter().map(|step| format!("On {name}: {step}")).collect())
     }
 
-    async fn schedule_backups(&self, plan: &HostPlan<'a>) -> Result<(), Unfinished> {
-        let Some(backups) = plan.backups else { return Ok(()) };
-        let _progress = self.ui.spinner(format!("    setting up backups on {}", plan.name));
-        self.set_up(plan, backups).await.map_err(|error| {
-            let task = "the member has joined. Schedule its backups";
-            let setup = Call::new(["backup", "setup"]).with_value(Flag::Store, &backups.stores);
-            self.give_up(plan.destination, &error, task, setup)
-        })
-    }
-
-    async fn set_up(&self, plan: &HostPlan<'_>, backups: &BackupSettings) -> Result<()> {
-        let HostPlan { destination, name, .. } = plan;
-        let mut command = backups.command.clone();
-        command.variables.extend(self.credentials.clone());
-        let done: SetUp = run(self.connections, destination, command).await?;
-        if !done.is_service_started {
-            let what =
-                format!("{destination}: backups are not scheduled, because systemd is not running");
-            return Err(RecoveryError::host(what, ""));
+    /// Returns the next steps, other than those of the hosts that it adds to `unfinished`.
+    async fn protect(
+        &self,
+        hosts: &[MemberHost],
+        cluster_id: &str,
+        unfinished: &mut Vec<Unfinished>,
+    ) -> Vec<String> {
+        let Self { ui, connections, place, .. } = *self;
+        let Some(settings) = &self.backups else { return Vec::new() };
+        let protection = Protection { ui, place, connections, settings, cluster_id };
+        let mut outcomes = Vec::new();
+        for host in hosts {
+            let mut outcome = protection.apply(host).await;
+            let left = outcome.next.take().map(|step| Unfinished { host: host.name.clone(), step });
+            unfinished.extend(left);
+            outcomes.push(outcome);
         }
-        self.ui.note(format!("  ✓ {name} backs up to {}", backups.stores));
-        for warning in warnings(&done.warnings) {
-            self.ui.note(self.ui.wrap("    ", &warning).trim_end());
-        }
-        Ok(())
+        steps_after(&outcomes, settings, place)
     }
 
     fn command(&self, call: Call) -> OwnCommand {
@@ -255,27 +257,12 @@ impl<'a> Addition<'a> {
         }
     }
 
+    /// Prints the cause. The operator has to do `task` on that host, and run `rejoin` there.
     fn not_joined(&self, host: &Destination, error: &RecoveryError, task: &str) -> Unfinished {
+        show_failure(self.ui, error, self.place);
         let rejoin = Call::new(["rejoin"]).with_value(Flag::Endpoints, self.endpoint);
-        self.give_up(host, error, task, rejoin)
-    }
-
-    /// Prints the cause. The operator has to do `task` on that host, and run `call` there.
-    fn give_up(
-        &self,
-        host: &Destination,
-        error: &RecoveryError,
-        task: &str,
-        call: Call,
-    ) -> Unfinished {
-        let hint = error.hint().unwrap_or_default().render(self.place);
-        let mut text = self.ui.wrap("  ✗ ", &error.to_string());
-        if !hint.is_empty() {
-            text += &self.ui.wrap("    ", &hint);
-        }
-        self.ui.note(text.trim_end());
         let host = host.host().to_owned();
-        let step = format!("On {host}, {task}:\n{}", call.as_root().elsewhere().line(self.place));
+        let step = format!("On {host}, {task}:\n{}", rejoin.as_root().elsewhere().line(self.place));
         Unfinished { host, step }
     }
 }
@@ -283,7 +270,7 @@ impl<'a> Addition<'a> {
 impl HostPlan<'_> {
     fn text(&self, ui: &Ui, cluster_id: &str) -> String {
         let name = &self.name;
-        let backups = Vec::from_iter(self.backups.map(BackupSettings::describe));
+        let backups = Vec::from_iter(self.backups.map(|settings| settings.describe(name)));
         let text = match &self.rejoin {
             Some(rejoin) => {
                 let changes = [&rejoin.changes[..], &backups].concat();
@@ -298,43 +285,6 @@ impl HostPlan<'_> {
         // Several plans share the screen.
         format!("{}\n\n", text.replace("\n\n", "\n").trim_end())
     }
-}
-
-/// Each host finds its own TLS files.
-fn credential_variables(terminal: &Terminal, endpoint: &str) -> Result<BTreeMap<String, String>> {
-    Ok(match terminal.access(vec![endpoint.to_owned()])?.credentials {
-        Some(Credentials::Password { user, password }) => {
-            [(Flag::User.variable(), user), (Flag::Password.variable(), password)].into()
-        }
-        Some(Credentials::Token(_)) | None => BTreeMap::new(),
-    })
-}
-
-/// Runs a command that prints JSON. If it fails, returns its error and its hint.
-async fn run<T: DeserializeOwned>(
-    hosts: &Hosts,
-    destination: &Destination,
-    command: OwnCommand,
-) -> Result<T> {
-    let output: CommandOutput = hosts.get(Some(destination)).run(Operation::Run(command)).await?;
-    if output.exit_code != Some(0) {
-        let (what, hint) = error_and_hint(&output);
-        return Err(RecoveryError::host(format!("{destination}: {what}"), hint));
-    }
-    serde_json::from_str(&output.stdout).map_err(|error| {
-        let what = format!("{destination}: cannot parse the command's output: {error}");
-        RecoveryError::host(what, "Install the same release of Quorate on all hosts.")
-    })
-}
-
-fn error_and_hint(output: &CommandOutput) -> (String, Hint) {
-    let printable =
-        |text: &str| String::from_iter(text.chars().filter(|it| *it == '\n' || is_printable(*it)));
-    let Some(CommandError { what, hint }) = &output.error else {
-        let last = output.stderr.trim_end().lines().last().unwrap_or_default();
-        return (format!("the command ended unexpectedly. {}", printable(last)), Hint::default());
-    };
-    (printable(what), printable(hint.as_deref().unwrap_or_default()).into())
 }
 
 /// `None` if the operator leaves.

@@ -11,15 +11,18 @@ use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::pods::{discard_upload, with_chart_hint};
 use quorate_recovery::{
-    Comparison, Options, Outcome, Plan, Question, RecoveryReport, Task, may_use_service_store,
+    Comparison, Options, Outcome, Plan, Question, Recovery, RecoveryReport, Task,
+    may_use_service_store,
 };
 use serde::Serialize;
 
+use super::backups::AfterRecovery;
 use super::dialogue::Dialogue;
 use super::flags::RecoverCommand;
 use super::screen::{command_line, comparison_text, next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
 use super::wizard;
+use crate::cli::setup::HostOutcome;
 
 #[derive(Serialize)]
 struct Printed<'a> {
@@ -30,6 +33,8 @@ struct Printed<'a> {
     done: Option<&'a [String]>,
     /// What was lost, how long it took; absent for a dry run and a rollback.
     report: Option<&'a RecoveryReport>,
+    /// The hosts whose backups were to be set up afterwards.
+    backups: &'a [HostOutcome],
 }
 
 /// Makes `call` find this recovery. After a user recovery, `sudo` would select the host's instead.
@@ -85,7 +90,14 @@ impl RecoverCommand {
                 return Ok(());
             }
         };
-        let plan = recovery.plan()?;
+        Box::pin(self.carry_out(recovery, dialogue)).await
+    }
+
+    /// Shows the plan, and runs it once it is confirmed.
+    async fn carry_out(&self, recovery: Box<Recovery>, dialogue: &Dialogue<'_>) -> Result<()> {
+        let terminal = dialogue.terminal;
+        let ui = &terminal.ui;
+        let mut plan = recovery.plan()?;
         let sources = recovery.sources.clone();
         // Standard output is reserved for the JSON document.
         let show = |text: &str| match ui.format() {
@@ -95,25 +107,29 @@ impl RecoverCommand {
         };
         let options = &dialogue.options;
         let is_undo = options.is_undo() && (options.abandon || !recovery.undoes_rollback());
+        let mut backups = None;
         if is_undo {
             show(&undo_text(ui, &plan));
         } else {
+            backups = Box::pin(AfterRecovery::plan(&mut plan, terminal, &options.place)).await;
             show(&self.plan_text(ui, &plan, sources.as_ref(), &dialogue.answers()));
         }
-        let print_json = |done: Option<&[String]>, report: Option<&RecoveryReport>| {
+        let print_json = |done: Option<&[String]>,
+                          report: Option<&RecoveryReport>,
+                          backups: &[HostOutcome]| {
             if ui.is_json() {
-                ui.json(&Printed { sources: sources.as_ref(), plan: &plan, done, report });
+                ui.json(&Printed { sources: sources.as_ref(), plan: &plan, done, report, backups });
             }
         };
         if self.dry_run {
-            print_json(None, None);
+            print_json(None, None, &[]);
             return Ok(());
         }
         let cluster_id = &plan.summary.cluster_id;
         if is_undo {
             let undone = Box::pin(recovery.undo(|| terminal.confirm(cluster_id))).await?;
             undone.closing.iter().for_each(|line| say(ui, line));
-            print_json(Some(&undone.done), None);
+            print_json(Some(&undone.done), None, &[]);
             return Ok(());
         }
         // A rollback stops a working cluster, so it is not confirmed by the same word as a recovery.
@@ -125,7 +141,12 @@ impl RecoverCommand {
         let outcome = Box::pin(recovery.run(&plan, terminal.time_worked(), self.verbose)).await?;
         is_finished.store(true, Ordering::Relaxed);
         show(&self.outcome_text(ui, &plan, &outcome, &options.place));
-        print_json(Some(&outcome.done), Some(&outcome.report));
+        // The clients come first, so the operator has the next steps while the backups are set up.
+        let backups = match backups {
+            Some(backups) => Box::pin(backups.run(options, terminal)).await?,
+            None => Vec::new(),
+        };
+        print_json(Some(&outcome.done), Some(&outcome.report), &backups);
         outcome.failure.map_or(Ok(()), Err)?;
         let Some(growth) = &outcome.growth else { return Ok(()) };
         Box::pin(dialogue.offer_growth(growth)).await

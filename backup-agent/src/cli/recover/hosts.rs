@@ -17,6 +17,7 @@ use super::rejoin::run_rejoin;
 use super::screen::say;
 use super::states::Occasion;
 use super::survey_screen::situation_text;
+use crate::cli::ssh::Logins;
 
 impl Dialogue<'_> {
     pub async fn handle(&mut self, situation: &Situation) -> Result<Option<Reply>> {
@@ -154,19 +155,24 @@ impl Dialogue<'_> {
         if menu.ask(self.ui(), WHAT_NEXT) != Some(true) {
             return Ok(None);
         }
+        let others = Vec::from_iter(hosts.iter().filter_map(|index| situation.destination(*index)));
         if hosts.contains(&0) {
+            let connections = connections(&self.options, self.terminal)?;
+            let logins = Logins { named: self.options.hosts.ssh.clone(), connections };
+            let logins = Some(logins).filter(|_| !self.options.hosts.skips_hosts);
             let options = rejoin::Options {
                 endpoints: vec![cluster.url.clone()],
                 member: self.options.hosts.member.clone(),
                 without_later_writes: self.options.without_later_writes,
                 leaves_cluster: true,
+                setup_follows: !others.is_empty()
+                    && self.terminal.backup_settings().await?.is_some(),
                 wait: Duration::from_secs(self.options.wait_seconds),
                 place: self.options.place.clone(),
                 ..rejoin::Options::default()
             };
-            Box::pin(run_rejoin(options, self.terminal)).await?;
+            Box::pin(run_rejoin(options, logins, self.terminal)).await?;
         }
-        let others = Vec::from_iter(hosts.iter().filter_map(|index| situation.destination(*index)));
         if !others.is_empty() {
             Box::pin(self.add_hosts(&others, &cluster.url, &cluster.cluster_id, true)).await?;
         }

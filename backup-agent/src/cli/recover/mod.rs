@@ -1,7 +1,8 @@
 //! The `recover` and `rejoin` commands: their flags, their prompts and what they print.
 
 mod add_hosts;
-mod backup_settings;
+mod backups;
+mod borrowed_store;
 mod command;
 mod dialogue;
 mod flags;
@@ -22,7 +23,7 @@ mod survey_screen;
 mod terminal;
 mod wizard;
 
-pub use backup_settings::ReadBackupSettings;
 pub use flags::RecoverCommand;
 pub use pod_operation::PodOperation;
 pub use rejoin::RejoinCommand;
+pub use screen::next_text;

@@ -13,8 +13,10 @@ use quorate_recovery::rejoin::{Next, Options, Prepared, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
 use serde::{Deserialize, Serialize};
 
+use super::backups::AfterRejoin;
 use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
+use crate::cli::ssh::{Logins, SshFlags};
 
 #[derive(Args, Debug)]
 pub struct RejoinCommand {
@@ -44,6 +46,8 @@ pub struct RejoinCommand {
     /// Abandon an unfinished rejoin: remove the learner, and bring back this host's old data and settings
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
+    #[command(flatten)]
+    ssh: SshFlags,
     /// Set by `recover`, which schedules this host's backups next
     #[arg(long, hide = true)]
     setup_follows: bool,
@@ -101,8 +105,12 @@ async fn plan(options: &mut Options, terminal: &Terminal) -> Result<Prepared> {
     }
 }
 
-/// A rejoin, by its own command or as the wizard's answer.
-pub async fn run_rejoin(mut options: Options, terminal: &Terminal) -> Result<()> {
+/// A rejoin, by its own command or as the wizard's answer. With `logins`, another host may lend its backup settings.
+pub async fn run_rejoin(
+    mut options: Options,
+    logins: Option<Logins>,
+    terminal: &Terminal,
+) -> Result<()> {
     let ui = &terminal.ui;
     let prepared = plan(&mut options, terminal).await?;
     let Options { ref place, dry_run, undo, wait, is_verbose, setup_follows, .. } = options;
@@ -129,6 +137,11 @@ pub async fn run_rejoin(mut options: Options, terminal: &Terminal) -> Result<()>
             printed.steps = rejoin.steps(access);
             printed.warnings.clone_from(&findings.warnings);
             printed.changes = rejoin.changes()?;
+            let mut backups = None;
+            if !setup_follows {
+                backups = Box::pin(AfterRejoin::plan(rejoin, logins, terminal)).await;
+            }
+            printed.changes.extend(backups.as_ref().map(AfterRejoin::describe));
             printed.needs_edits = rejoin.needs_edits()?;
             let text = printed.text(ui, rejoin, is_verbose);
             match ui.format() {
@@ -139,7 +152,13 @@ pub async fn run_rejoin(mut options: Options, terminal: &Terminal) -> Result<()>
             if !dry_run {
                 terminal.confirm(&rejoin.cluster_id().to_string())?;
                 printed.n_voters = Some(Box::pin(rejoin.run(access, wait, is_verbose)).await?);
-                printed.afterwards = rejoin.afterwards(access, place, setup_follows).await?;
+                let steps = match backups {
+                    Some(backups) => Box::pin(backups.run(rejoin, terminal, place)).await?,
+                    None => None,
+                };
+                let is_handled = setup_follows || steps.is_some();
+                printed.afterwards = steps.unwrap_or_default();
+                printed.afterwards.extend(rejoin.afterwards(access, place, is_handled).await?);
             }
         }
     }
@@ -192,6 +211,8 @@ impl RejoinCommand {
             undo: self.undo,
             place: context.place.clone(),
         };
-        Box::pin(run_rejoin(options, &Terminal::new(context, None, self.yes))).await
+        let terminal = &Terminal::new(context, None, self.yes);
+        let logins = self.ssh.logins(&context.ui, terminal.is_present())?;
+        Box::pin(run_rejoin(options, logins, terminal)).await
     }
 }

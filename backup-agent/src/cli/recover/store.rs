@@ -1,4 +1,5 @@
-//! The wizard's questions about a bucket that it cannot read yet. The answers stay in memory, and last for one command.
+//! The wizard's questions about a bucket that it cannot read yet. The answers stay in memory, unless the plan
+//! gives them to new agents.
 
 use quorate_advice::Flag;
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
@@ -6,7 +7,7 @@ use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
 use quorate_context::Ui;
 use quorate_recovery::error::RecoveryError;
 
-use super::backup_settings::CHECK_TIMEOUT;
+use super::borrowed_store::CHECK_TIMEOUT;
 use super::screen::{say, typed_path};
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;
@@ -49,7 +50,7 @@ pub async fn ask_store_access(terminal: &Terminal, url: Option<&str>) -> Option<
     let mut flags = terminal.store_flags(url).ok()??;
     let bucket = flags.buckets().next()?.location.to_string();
     let mut options = flags.effective_s3_options().await.unwrap_or_else(|_| flags.s3_options());
-    say(ui, &format!("How is {bucket} reached? The keys are not saved. Type q to go back."));
+    say(ui, &format!("How is {bucket} reached? Type q to go back."));
     let mut failure = None;
     loop {
         let has_keys = options.access_keys().await.is_ok_and(|keys| keys.is_some());

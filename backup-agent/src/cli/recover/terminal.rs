@@ -23,8 +23,9 @@ use quorate_control::{Host, Hosts};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Access, Operator, Store};
 
-use super::backup_settings::{BackupSettings, BorrowedStore};
+use super::borrowed_store::BorrowedStore;
 use crate::cli::flags::OptionalStoreFlags;
+use crate::cli::setup::BackupSettings;
 
 /// Makes printed commands have this flag of the store. `None` removes it.
 pub fn repeat_flag(place: &mut Place, setting: Flag, value: Option<String>) {
@@ -121,7 +122,7 @@ impl Terminal {
         if let Some(settings) = BackupSettings::of_this_host()?.or_else(borrowed) {
             return Ok(Some(settings));
         }
-        BackupSettings::of_store(self.store_variables().await)
+        Ok(BackupSettings::of_command(self.store_variables().await)?)
     }
 
     /// Whether a store is configured, typed or borrowed.
@@ -158,7 +159,7 @@ impl Terminal {
     /// The environment in which `setup` on another host uses this command's store.
     ///
     /// It includes the S3 keys, unless they expire or come from a role, so it must stay out of arguments
-    /// and logs. A directory or a CA file is named by its path on this host.
+    /// and logs. A directory, a CA file or the private key is named by its path on this host.
     async fn store_variables(&self) -> BTreeMap<String, String> {
         let Ok(Some(mut flags)) = self.store_flags(self.typed_store.borrow().as_deref()) else {
             return BTreeMap::new();
@@ -173,6 +174,9 @@ impl Terminal {
         let settings = flags.shared_settings().into_iter();
         let mut variables =
             BTreeMap::from_iter(settings.map(|(flag, value)| (flag.variable(), value)));
+        if let Some(file) = flags.identity_file() {
+            variables.insert(Flag::IdentityFile.variable(), file.display().to_string());
+        }
         if let Some(keys) = keys {
             variables.insert("AWS_ACCESS_KEY_ID".to_owned(), keys.id);
             variables.insert("AWS_SECRET_ACCESS_KEY".to_owned(), keys.secret);

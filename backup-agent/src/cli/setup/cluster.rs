@@ -114,7 +114,9 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
         true => format!("Found cluster {id} behind a gRPC proxy."),
         false => format!("Found cluster {id}: {responding} of {all} members respond."),
     });
-    (dialogue.report.cluster_id, dialogue.report.n_members) = (id, all);
+    dialogue.report.cluster_id = id;
+    dialogue.report.members.clone_from(&survey.members);
+    dialogue.report.member = dialogue.member.as_ref().map(|member| member.name().to_owned());
     // The service may have followed the cluster to other members.
     let keeps_endpoints =
         dialogue.settings.get(Flag::Endpoints).is_some() && config.endpoints == flags.endpoints();

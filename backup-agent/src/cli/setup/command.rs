@@ -11,6 +11,7 @@ use quorate_context::{Context, Output, Ui};
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use super::first_backup::FirstBackup;
 use super::install::install;
+use super::other_hosts::{HostFlags, OtherHosts};
 use super::policy::{self, can_decrypt};
 use super::report::Report;
 use super::sandbox::Access;
@@ -32,7 +33,7 @@ struct SetupFlags {
     #[arg(long)]
     dry_run: bool,
     /// Write the settings and take a backup, but do not start the service
-    #[arg(long)]
+    #[arg(long, conflicts_with = "ssh")]
     no_enable: bool,
     /// Include this host's CAs, certificates and Kubernetes keys in the backups. Needs --encrypt-to
     #[arg(long)]
@@ -40,6 +41,8 @@ struct SetupFlags {
     /// Show every file and setting that changes
     #[arg(long, short)]
     verbose: bool,
+    #[command(flatten)]
+    hosts: HostFlags,
 }
 
 #[derive(Debug)]
@@ -83,6 +86,7 @@ impl SetupCommand {
         let flags = &self.flags;
         flags.require_terminal(ui)?;
         if let Some(request) = daemon_set::request()? {
+            flags.hosts.reject_in_pods()?;
             let saved = daemon_set::saved_settings(&request);
             // Standard output is for the answers.
             let dialogue = self.dialogue(saved, &ui.with_format(Output::Json), context)?;
@@ -97,6 +101,7 @@ impl SetupCommand {
         let webhook = notify::configure(&mut dialogue)?;
         Box::pin(cluster::configure(&mut dialogue)).await?;
         let store_dirs = Box::pin(store::configure(&mut dialogue)).await?;
+        flags.hosts.check_store(&store_dirs)?;
         Box::pin(v2_keys::configure(&mut dialogue)).await?;
         cluster_files::configure(&mut dialogue, flags.include_certificates)?;
         notify::ask(&mut dialogue).await?;
@@ -107,10 +112,14 @@ impl SetupCommand {
         let run = dialogue.settings.run()?;
         included::check_options(&run.backup.include, &run.store.keys()?)?;
         run.backup.heartbeat()?;
+        let others =
+            Box::pin(OtherHosts::plan(&dialogue, &flags.hosts, &store_dirs, !flags.no_enable))
+                .await?;
         let access = Access::plan(&mut dialogue, store_dirs, &run.backup.include)?;
         files::plan(&mut dialogue, &service, &access)?;
         aws::record_profile(&mut dialogue).await?;
         plan::show(&dialogue, &run, notify::describe(&dialogue, webhook.as_ref()))?;
+        others.show(&dialogue.report);
         plan::show_changes(&dialogue.report, &access);
         let Dialogue { settings, report, is_interactive, .. } = &mut dialogue;
         let options = run.options()?;
@@ -130,10 +139,12 @@ impl SetupCommand {
             };
             Box::pin(install(report, &access, first, !flags.no_enable && systemd::is_running()))
                 .await?;
+            Box::pin(others.protect(report, place)).await?;
             show_next_steps(report, settings, place);
+            others.show_next_steps(report, place);
         }
         report.finish();
-        Ok(())
+        others.require_all(report)
     }
 
     fn dialogue(&self, saved: Settings, ui: &Ui, context: &Context) -> Result<Dialogue> {
@@ -153,7 +164,7 @@ impl SetupCommand {
             member: None,
             has_v2_keys: false,
             s3: ServiceAccess::default(),
-            removes_webhook: false,
+            removes_webhook: self.flags.hosts.remove_webhook,
             report: Report::new(ui, self.flags.verbose),
             place: context.place.clone(),
             connection: context.connection.clone(),
@@ -175,12 +186,6 @@ fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
             format!("\nBackups are not scheduled until you run:\n  {start}")
         }
     });
-    // Standbys leave no trace in the store, so the hosts that lack an agent are unknown. Each host advises once.
-    if report.n_members > 1 && report.is_new_store {
-        report.line(
-            "If another member's host has no agent yet, run `setup` with this store there too.",
-        );
-    }
     if !can_decrypt(settings) {
         let verify =
             Call::new(["backup", "verify", "latest"]).with_value(Flag::IdentityFile, "FILE");

@@ -3,10 +3,12 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
+use quorate_backup::format::manifest::MemberFacts;
 use quorate_context::Ui;
 use serde::Serialize;
 
 use super::changes::Changes;
+use super::protection::HostOutcome;
 
 #[derive(Default, Serialize)]
 pub(super) struct Report {
@@ -15,12 +17,14 @@ pub(super) struct Report {
     #[serde(skip)]
     pub is_verbose: bool,
     #[serde(skip)]
-    pub n_members: usize,
+    pub members: Vec<MemberFacts>,
     /// This host's saved settings name another store, or none.
     #[serde(skip)]
     pub is_new_store: bool,
     /// Hexadecimal.
     pub cluster_id: String,
+    /// The name of the member on this host.
+    pub member: Option<String>,
     pub endpoints: Vec<String>,
     pub store: String,
     pub changes: Changes,
@@ -33,6 +37,8 @@ pub(super) struct Report {
     pub is_drill_passed: bool,
     pub is_service_started: bool,
     pub is_test_message_sent: bool,
+    /// Those that `setup` has tried to log in to.
+    pub other_hosts: Vec<HostOutcome>,
     pub warnings: Vec<String>,
 }
 

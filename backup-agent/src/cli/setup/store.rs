@@ -224,7 +224,7 @@ fn check_directory(directory: &Path, report: &mut Report) -> Result<()> {
 }
 
 /// Fails if `setup` cannot make this directory the service's store.
-pub fn require_usable_directory(directory: &Path) -> Result<()> {
+pub(super) fn require_usable_directory(directory: &Path) -> Result<()> {
     let path = directory.display();
     if let Some(hidden) = sandbox::hidden_parent(directory) {
         return Err(BackupError::configuration(

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::format::backup_id::{ObjectKind, object_kind};
 use quorate_control::program;
 use quorate_host::installation::host_root;
 
+use super::directory_store::backups_in;
 use crate::cli::service::{self, UNIT, on_host};
 use crate::daemon::{Role, Status};
 
@@ -46,13 +46,7 @@ pub(super) fn adoptable_id(store: &Path) -> Option<u32> {
     let uid = fs::metadata(store).ok()?.uid();
     let passwd = fs::read_to_string(on_host("/etc/passwd")).ok()?;
     let is_taken = passwd.lines().any(|line| line.split(':').nth(2) == Some(&uid.to_string()));
-    let timelines =
-        store.read_dir().ok()?.flatten().filter_map(|entry| entry.path().read_dir().ok());
-    let mut objects = timelines.flatten().flatten().map(|entry| entry.path());
-    let has_backups = objects.any(|path| {
-        let name = path.strip_prefix(store).unwrap_or(&path).to_string_lossy();
-        matches!(object_kind(&name), ObjectKind::Manifest(_))
-    });
+    let has_backups = !backups_in(store).is_empty();
     (has_backups && !is_taken && account_ids().is_err()).then_some(uid)
 }
 

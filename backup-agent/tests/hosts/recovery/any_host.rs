@@ -87,9 +87,7 @@ fn a_stale_survivor_does_not_look_newer_than_the_deltas() -> Result<()> {
     let shown = as_operator(&lab.hosts[0], &script, &[SUDO], 0)?;
     ensure!(!shown.contains("may be running"), "one member of three has no quorum");
     ensure!(shown.contains("If node3 returns, run `rejoin`"));
-    ensure!(
-        shown.contains(&format!("setup {store}")) && !shown.contains("--s3-access-key-id-file")
-    );
+    ensure!(shown.contains("node2 backs up to s3://backups/prod"));
     check_whole(&lab, &[0, 1], &keys)
 }
 
@@ -124,16 +122,14 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     ensure!(shown.contains("took a new backup") && !shown.contains("no --store"));
     ensure!(shown.contains("starting node3 with the old data would end the outage without a"));
     ensure!(shown.contains("keep node1 stopped"));
-    let command = format!("sudo quorate backup setup {store}");
-    ensure!(shown.contains(&format!("Schedule backups on this host: {command}")));
-    ensure!(shown.contains(&format!("{} {command}", lab.hosts[0].client_url())));
+    ensure!(shown.contains("on node1, with node2's settings") && !shown.contains("backup setup"));
+    lab.hosts[0].run("systemctl is-active quorate-backup-agent")?;
     lab.hosts[0].run("! grep -rqsx secret /tmp /var/lib/quorate-recovery/work")?;
     let plan = as_operator(&lab.hosts[0], &format!("{script} --undo --dry-run"), &[SUDO], 0)?;
     ensure!(plan.contains("using the backup store of node2"));
     wait_for("the agent of node2 to follow", || {
         lab.hosts[1].run("quorate backup status | grep 'Next backup.*by node2'")
     })?;
-    ensure!(lab.hosts[0].run(&setup)?.contains(advice), "node3 has no agent");
     for (host, warning) in [(0, "the agent on node2"), (1, "other hosts may still have")] {
         let change = |flags| lab.hosts[host].run(&format!("{setup} --dry-run {flags}"));
         let plan = change("--keep-daily 90")?;
@@ -217,7 +213,9 @@ fn the_old_majority_is_led_to_the_recovered_cluster() -> Result<()> {
     let shown = as_operator(&lab.hosts[1], &script, &[SUDO], 0)?;
     ensure!(shown.contains("Two clusters are running"));
     ensure!(shown.matches("5 keys that the cluster lacks, kept on node").count() == 2);
-    lab.hosts[2].run("systemctl is-active quorate-backup-agent")?;
+    for host in &lab.hosts {
+        host.run("systemctl is-active quorate-backup-agent")?;
+    }
     // The host without our tools has the writes that were set aside, and the printed command lists them.
     let on_third = shown.split_once("On node3: The old data").context("no next step")?.1;
     let command = on_third.split('`').nth(1).context("no command")?;
@@ -316,7 +314,7 @@ fn a_total_loss_is_recovered_onto_blank_hosts() -> Result<()> {
     let add = [(MENU, "Add hosts"), ("Hosts to add", "node5 node6"), (SUDO.0, OPERATOR_PASSWORD)];
     let answers = [&[(MENU, "A backup store")], &store[..], &add].concat();
     as_operator(host, &script, &answers, 0)?;
-    for index in &new[1..] {
+    for index in &new {
         lab.hosts[*index].run("systemctl is-active quorate-backup-agent")?;
     }
     check_whole(&lab, &new, &keys)

@@ -109,7 +109,7 @@ fn the_next_steps_leave_enabled_units_and_working_backups() -> Result<()> {
     let (url, third) = (lab.hosts[0].client_url(), lab.add_replacement()?);
     lab.hosts[third].run("systemctl disable etcd")?;
     let shown = run(&lab.hosts[third], &format!("rejoin --yes {WAIT} --endpoints {url}"))?;
-    ensure!(shown.contains(enable) && shown.contains("quorate backup setup\n"), "{shown}");
+    ensure!(shown.contains(enable) && shown.contains("quorate backup setup --ssh\n"), "{shown}");
     lab.hosts[third].run(enable)?;
     power_off(&mut lab, &[third])?;
     lab.hosts[third].power_on()?;

@@ -5,6 +5,7 @@ mod benchmark;
 mod blank_hosts;
 mod containers;
 mod disasters;
+mod every_host;
 mod export;
 mod getting_started;
 mod guards;

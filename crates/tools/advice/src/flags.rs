@@ -33,13 +33,6 @@ pub struct GivenFlag {
     pub is_supplied: bool,
 }
 
-impl GivenFlag {
-    /// Whether this store flag names a key, CA or secret on this host, which another host may lack.
-    pub fn names_a_file(&self) -> bool {
-        self.name.ends_with("-file") || self.name.ends_with("cacert")
-    }
-}
-
 /// Which of the [`Flags`] a command takes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Repeat {

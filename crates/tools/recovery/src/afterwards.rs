@@ -18,6 +18,7 @@ use crate::k3s::reset_procedure;
 use crate::member::MemberTarget;
 use crate::request::{Mode, Succession};
 use crate::text::list;
+use crate::unprotected::{Unprotected, setup_everywhere};
 use crate::workspace::Workspace;
 
 const RESTART_KUBERNETES: &str = "Restart the kubelet on every worker, and the control plane on every host \
@@ -70,7 +71,7 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
         }
     }
     lines.extend(plan.control_planes().next().map(|_| RESTART_KUBERNETES.to_owned()));
-    lines.extend(schedule_backups(workspace, plan));
+    lines.extend(schedule_backups(workspace, plan)?);
     let edits = workspace.edits(plan, 0)?;
     if !edits.by_hand.is_empty() {
         lines.push(format!(
@@ -103,15 +104,10 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
     lines.extend(if_they_return(plan, &lost));
     if plan.members().count() < plan.old_members.len() {
         let rejoin = rejoin_command(first).line(place);
-        let setup = if has_backup_service(plan) {
-            format!("\n{}", setup_elsewhere(place))
-        } else {
-            String::new()
-        };
         lines.push(match (first.is_managed(), first.is_unexposed) {
             (false, _) => add_by_hand().render(place),
             (true, false) => format!(
-                "On each replacement host, install the member as on this one, but do not start it. Then run:\n{rejoin}{setup}"
+                "On each replacement host, install the member as on this one, but do not start it. Then run:\n{rejoin}"
             ),
             (true, true) => format!("Other hosts cannot reach the client port of {}. For each replacement on this host:\n{rejoin}", first.name()),
         });
@@ -130,39 +126,29 @@ fn if_they_return(plan: &InPlace, lost: &[&MemberFacts]) -> Option<String> {
         .then(|| format!("If {} returns, run `rejoin` on its host.", names.join(" or ")))
 }
 
-fn has_backup_service(plan: &InPlace) -> bool {
-    plan.hosts.iter().any(|host| host.has_backup_service)
-}
-
 fn setup_command() -> Call {
     Call::new(["backup", "setup"]).as_root().with_store()
 }
 
-/// A host without the service lacks this host's key and CA files. `setup` asks for what it needs there.
-fn setup_elsewhere(place: &Place) -> String {
-    let mut place = place.clone();
-    place.flags.store.retain(|flag| !flag.names_a_file());
-    setup_command().elsewhere().line(&place)
-}
-
 /// If the cluster has the service, a host that has lost its data has probably lost the service with it.
-fn schedule_backups(workspace: &Workspace, plan: &InPlace) -> Vec<String> {
+fn schedule_backups(workspace: &Workspace, plan: &InPlace) -> Result<Option<String>> {
     let place = &workspace.place;
     if let Some(step) = back_up_unless_rehearsal(workspace) {
-        return vec![step];
+        return Ok(Some(step));
     }
-    let here = || format!("Schedule backups on this host:\n{}", setup_command().line(place));
-    if !has_backup_service(plan) {
-        return vec![here()];
+    if Unprotected::of(workspace)?.is_some() {
+        return Ok(None);
+    }
+    if plan.hosts.iter().all(|host| !host.has_backup_service) {
+        return Ok(Some(format!(
+            "Schedule backups on this host:\n{}",
+            setup_command().line(place)
+        )));
     }
     let blank =
         plan.members().filter(|(host, _)| !host.has_backup_service && host.log_end.is_none());
-    let there = setup_elsewhere(place);
-    let step = blank.map(|(host, member)| match host.ssh {
-        None => here(),
-        Some(_) => format!("Schedule backups on {}:\n{there}", member.name()),
-    });
-    step.collect()
+    let names = Vec::from_iter(blank.map(|(_, member)| member.name()));
+    Ok((!names.is_empty()).then(|| setup_everywhere(&list(&names), place)))
 }
 
 /// Only the operator knows whether the new cluster belongs in a store that the recovery has left alone. An existing job

@@ -63,10 +63,12 @@ mod summary;
 mod survivor;
 mod text;
 mod undo;
+mod unprotected;
 mod workspace;
 mod write_test;
 
 pub use access::Access;
+pub use addresses::address_of;
 pub use in_place::id_at;
 pub use operator::{Operator, Store};
 pub use options::{
@@ -83,3 +85,4 @@ pub use sources::{Comparison, Origin, RecoverySource, Trust};
 pub use survivor::Tail;
 pub use text::{list, section};
 pub use undo::Undone;
+pub use unprotected::{MemberHost, Unprotected, setup_everywhere};

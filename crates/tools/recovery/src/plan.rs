@@ -13,6 +13,7 @@ use crate::sources::Comparison;
 use crate::steps::{PlannedStep, steps_of};
 use crate::summary::Summary;
 use crate::text::{section, time};
+use crate::unprotected::Unprotected;
 use crate::workspace::Workspace;
 
 #[derive(Clone, Debug, Serialize)]
@@ -29,6 +30,8 @@ pub struct Plan {
     pub next: Vec<String>,
     #[serde(skip)]
     pub summary: Summary,
+    #[serde(skip)]
+    pub unprotected: Option<Unprotected>,
 }
 
 impl Plan {
@@ -55,6 +58,7 @@ impl Plan {
             afterwards: [next.clone(), leftovers(workspace)?].concat(),
             next,
             summary,
+            unprotected: Unprotected::of(workspace)?,
         })
     }
 }

@@ -137,6 +137,9 @@ pub struct Replaced {
     pub silent: Vec<String>,
     /// The IDs of the old members whose data or addresses the new cluster has.
     pub taken_members: Vec<String>,
+    /// An agent has left its lease in the store.
+    #[serde(default)]
+    pub had_agents: bool,
     pub at: Timestamp,
 }
 

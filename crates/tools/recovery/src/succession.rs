@@ -67,7 +67,9 @@ impl Succession {
             taken_members.extend(survivor.member_id.map(|id| id.to_string()));
         }
         let taken_members = Vec::from_iter(taken_members);
-        Ok(Self::Replaces(Replaced { clusters, silent, taken_members, at: Timestamp::now() }))
+        let had_agents = clusters.iter().any(|id| catalogue.lease_written_at(id).is_some());
+        let at = Timestamp::now();
+        Ok(Self::Replaces(Replaced { clusters, silent, taken_members, had_agents, at }))
     }
 }
 

@@ -29,6 +29,7 @@ use crate::inventory::count_voters;
 use crate::journal::StepId;
 use crate::member::MemberTarget;
 use crate::steps::{Step, execute, member_list, retry};
+use crate::unprotected::setup_everywhere;
 
 /// A confirmed plan. It is saved from before the first change until the rejoin is finished or undone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -141,10 +142,7 @@ impl Rejoin {
         lines.extend(enable_at_boot(&self.member, str::to_owned));
         // The other hosts' agents know only the members that existed at their `setup`.
         if !setup_follows && !has_backup_service() {
-            let setup = Call::new(["backup", "setup"]).as_root().line(place);
-            lines.push(format!(
-                "Schedule backups on this host, with the same store as on the others:\n{setup}"
-            ));
+            lines.push(setup_everywhere(self.member.name(), place));
         }
         if self.has_foreign_data {
             let list = list_old_keys(&kept_path(&self.id, &self.member));
