@@ -92,7 +92,7 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     assert!(!alone.stdout.contains("late/"), "{}", alone.stdout);
     assert_eq!(alone.stderr, "");
 
-    let restarted = Observed::start(agent, &YEARLY);
+    let restarted = Observed::start(&agent.with("--delta-every", "off"), &YEARLY);
     let status = restarted.until(|status| status["key_loss"].is_string()).await;
     assert_eq!((&status["timeline"], &status["healthy"]), (&timeline, &false.into()));
     restarted

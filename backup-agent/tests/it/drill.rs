@@ -110,7 +110,7 @@ async fn a_scheduled_drill_replays_the_deltas_of_the_previous_backup() {
     store.wait_for_backups(1).await;
     store.wait_recorded(put(client, "a", "1").await).await;
     drop(recorder);
-    let agent = agent.with_server("3.7.4");
+    let agent = agent.with_server("3.7.4").with("--delta-every", "off");
     let running =
         Observed::start(&agent, &["--schedule", "@every 1s", "--drill-schedule", "@weekly"]);
     running.until(|status| status["last_proved_at"].is_string()).await;
@@ -161,7 +161,8 @@ async fn a_failed_drill_is_reported_everywhere_until_one_passes_or_drills_are_tu
         if is_repaired {
             store.with_server("3.7.4").backup(&["drill"]).await.ok();
         }
-        let running = Observed::start(&agent, if is_repaired { &flags } else { &flags[..1] });
+        let off = [flags[0], "--drill-schedule=off", flags[2]];
+        let running = Observed::start(&agent, if is_repaired { &flags } else { &off });
         running.until_healthy("active").await;
         store.backup(&["status"]).await.ok();
     }

@@ -103,5 +103,11 @@ async fn a_bucket_without_object_lock_is_reported() {
     let agent = Agent::with_s3_at(&server.url, "b").at(&cluster);
     let output = agent.backup(&["now", "--object-lock-days", "3"]).await.fails(6);
     assert!(output.stderr.contains("--object-lock-enabled-for-bucket"), "{}", output.stderr);
-    agent.backup(&["now", "--object-lock-days", "0"]).await.fails(2);
+    agent.backup(&["now", "--object-lock-days", "36501"]).await.fails(2);
+
+    // The policy keeps an agent's lock, so the hint must lead out of that too.
+    let once = agent.with("--schedule", "@every 1s").with("--runs", "1");
+    once.backup(&["run", "--object-lock-days", "3"]).await.fails(6);
+    once.backup(&["run"]).await.fails_with(6, "set --object-lock-days to 0");
+    once.backup(&["run", "--object-lock-days", "0"]).await.ok();
 }

@@ -150,6 +150,8 @@ fn the_backup_manual_works() {
     let config = first_block(AGENT_REFERENCE, "Use a config file");
     let several = first_block(STORES, "Use several stores");
     let encryption = first_block(STORES, "Encrypt backups");
+    // A store with an encrypted backup refuses the unencrypted ones of the other examples.
+    let encryption = format!("(\nexport QUORATE_BACKUP_STORE=/mnt/encrypted\n{encryption}\n)");
     let schedule = first_block(AGENT_REFERENCE, "Run the service");
     let prune = backup_guide("Set retention");
     let check = backup_guide("Monitor backups");

@@ -130,7 +130,7 @@ impl StoreCause {
                 "This store does not support checksum headers: add --s3-checksum none. Uploads are still verified."
             }
             Self::NoObjectLock => {
-                "Object Lock is not enabled on this bucket. Use a bucket created with `aws s3api create-bucket --object-lock-enabled-for-bucket`, or remove --object-lock-days."
+                "Object Lock is not enabled on this bucket. Use a bucket created with `aws s3api create-bucket --object-lock-enabled-for-bucket`, or set --object-lock-days to 0, in setup or in the agent's settings."
             }
             Self::Full => {
                 "The store is full. Add space or raise its quota. `prune` deletes the backups that no retention rule keeps."
