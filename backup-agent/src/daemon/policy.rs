@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_advice::Place;
 use quorate_advice::text::printable;
+use quorate_advice::{Flag, Place};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::cluster_policy::{Origin, Policy, PolicySettings, Rules, Source};
 use quorate_backup::error::{BackupError, Result};
@@ -59,6 +59,8 @@ pub(super) struct Follower {
     declared: PolicySettings,
     /// For as long as the policy's rules cannot be used.
     own_rules: Rules,
+    /// A schedule that is given with `--runs` only times those runs. The other agents would follow it for good.
+    has_own_schedule: bool,
     grace: Duration,
     place: Place,
     status: StatusFile,
@@ -73,9 +75,12 @@ impl Follower {
         status: StatusFile,
         notifications: Notifications,
     ) -> Self {
+        let mut declared = options.declared.clone();
+        let has_own_schedule = options.runs_max.is_some() && declared.remove(Flag::Schedule);
         Self {
             source: Source::current(&options.place),
-            declared: options.declared.clone(),
+            declared,
+            has_own_schedule,
             own_rules: options.rules.clone(),
             grace: options.lease_duration * GRACE_LEASES,
             place: options.place.clone(),
@@ -210,7 +215,10 @@ impl Follower {
         if let Some(error) = problem {
             tracing::warn!(hint = error.hint().map(|hint| hint.render(&self.place)), "{error}");
         }
-        let rules = rules.as_ref().unwrap_or(&self.own_rules).clone();
+        let mut rules = rules.as_ref().unwrap_or(&self.own_rules).clone();
+        if self.has_own_schedule {
+            rules.schedule = self.own_rules.schedule.clone();
+        }
         let followed = Followed { rules, is_possible, basis };
         self.progress.send_modify(|progress| progress.latest = Some(Arc::new(followed)));
     }

@@ -1,7 +1,14 @@
 //! Commands that write or prune follow the policy.
 
 use super::site::{Site, start};
-use crate::support::{Agent, text};
+use crate::support::{Agent, Observed, YEARLY, text};
+
+/// Leaves a policy, a lease and one backup.
+async fn run_until_backed_up(host: &Agent) {
+    let agent = Observed::start(host, &YEARLY);
+    agent.until_healthy("active").await;
+    agent.stop().await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_encrypted_backup_keeps_plaintext_out() {
@@ -53,4 +60,15 @@ async fn prune_deletes_what_the_policy_keeps_only_on_request() {
     assert_eq!(site.ids().await, kept);
     store.backup(&["prune", "--keep-last", "1", "--keep-within", "off"]).await.ok();
     assert_eq!(site.ids().await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_run_leaves_the_schedule_alone() {
+    let site = Site::start().await;
+    run_until_backed_up(&site.host("a")).await;
+    for host in ["a", "b"] {
+        site.host(host).backup(&["run", "--runs", "1", "--schedule", "@every 1s"]).await.ok();
+        assert_eq!(site.policy()["policy"]["settings"]["schedule"], YEARLY[1]);
+    }
+    assert_eq!(site.ids().await.len(), 3);
 }

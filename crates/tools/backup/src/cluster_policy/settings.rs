@@ -123,6 +123,11 @@ impl PolicySettings {
         self.0.extend(other.0.clone());
     }
 
+    /// Returns whether it was set.
+    pub fn remove(&mut self, flag: Flag) -> bool {
+        self.0.remove(&flag.name()).is_some()
+    }
+
     pub fn has_keep_rules(&self) -> bool {
         self.0.keys().any(|name| is_keep_rule(name))
     }
