@@ -50,7 +50,9 @@ pub struct PruneCommand {
 struct GivenRules {
     /// A request, which overrides the same rules of the policy.
     typed: PolicySettings,
-    /// They may be stale, so they count only if the policy has no rules.
+    /// Those that are not the service's. A variable or a config file may be stale, so it can only keep more.
+    own: PolicySettings,
+    /// They count in full only if the policy has no rules.
     all: PolicySettings,
     /// The agent has merged these into the policy, so they count only if there is none.
     is_from_service: bool,
@@ -60,6 +62,7 @@ impl GivenRules {
     fn of(settings: &Settings) -> Result<Self> {
         Ok(Self {
             typed: settings.policy(|name| settings.is_typed(name))?,
+            own: settings.policy(|name| !settings.is_from_service(name))?,
             all: settings.policy(|_| true)?,
             is_from_service: settings.is_from_service(&Flag::Store.name()),
         })
@@ -75,6 +78,7 @@ impl GivenRules {
         if self.typed.has_keep_rules() {
             policy.keep_before = None;
         }
+        policy.settings.strengthen(&self.own);
         policy.settings.extend(&self.typed);
         Ok(policy.rules()?.retention_in(replica))
     }

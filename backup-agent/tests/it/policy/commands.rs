@@ -72,3 +72,16 @@ async fn a_single_run_leaves_the_schedule_alone() {
     }
     assert_eq!(site.ids().await.len(), 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_keeps_what_its_variables_keep() {
+    let site = Site::start().await;
+    run_until_backed_up(&site.host("a").with("--keep-last", "1")).await;
+    site.stage.agent.back_up().await;
+
+    let store = &site.stage.store;
+    store.with_variable("QUORATE_BACKUP_KEEP_WITHIN", "90d").backup(&["prune"]).await.ok();
+    assert_eq!(site.ids().await.len(), 2);
+    store.backup(&["prune"]).await.ok();
+    assert_eq!(site.ids().await.len(), 1);
+}

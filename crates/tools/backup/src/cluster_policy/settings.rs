@@ -123,6 +123,15 @@ impl PolicySettings {
         self.0.extend(other.0.clone());
     }
 
+    /// Takes over those values of `other` that protect the cluster at least as well.
+    pub fn strengthen(&mut self, other: &Self) {
+        for (name, value) in &other.0 {
+            if self.is_no_loss(name, value) {
+                self.0.insert(name.clone(), value.clone());
+            }
+        }
+    }
+
     /// Returns whether it was set.
     pub fn remove(&mut self, flag: Flag) -> bool {
         self.0.remove(&flag.name()).is_some()
