@@ -95,7 +95,7 @@ impl CopyCommand {
             }
         }
         let n_deltas = self.copy_all_deltas(&catalogues).await?;
-        self.copy_policies(all.as_ref()).await?;
+        self.copy_policies(all.as_ref(), &catalogues).await?;
         match ui.format() {
             Output::Json => ui.json(&copied),
             Output::Table if n_deltas > 0 => {
@@ -158,13 +158,25 @@ impl CopyCommand {
         Ok(n_copied)
     }
 
-    /// An agent that is moved to the copy must find the same policy there.
-    async fn copy_policies(&self, all: &dyn SnapshotStore) -> Result<()> {
+    /// An agent that is moved to the copy must find the same policy there. A store with a lease has its own agents, which
+    /// would prune by the other store's rules.
+    async fn copy_policies(
+        &self,
+        all: &dyn SnapshotStore,
+        stores: &[(Catalogue, &Arc<dyn SnapshotStore>)],
+    ) -> Result<()> {
         let catalogue = Catalogue::read(all).await?;
         for timeline in catalogue.current_timelines() {
-            let mut policy = Policy::read(all, &catalogue, cluster_of(timeline)).await?;
-            if policy.origin == Origin::Stored && in_scope(timeline, self.cluster_id.as_deref()) {
-                policy.save(all).await?;
+            let cluster = cluster_of(timeline);
+            let policy = Policy::read(all, &catalogue, cluster).await?;
+            if policy.origin != Origin::Stored || !in_scope(timeline, self.cluster_id.as_deref()) {
+                continue;
+            }
+            for (_, to) in stores.iter().filter(|(own, _)| own.lease_written_at(cluster).is_none()) {
+                // A store that is only copied from may be read-only.
+                if let Err(error) = policy.clone().save(to.as_ref()).await {
+                    tracing::warn!(%error, "cannot copy the cluster's policy");
+                }
             }
         }
         Ok(())

@@ -85,3 +85,17 @@ async fn prune_keeps_what_its_variables_keep() {
     store.backup(&["prune"]).await.ok();
     assert_eq!(site.ids().await.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_leaves_the_policy_of_another_agents_store_alone() {
+    let site = Site::start().await;
+    let stage = &site.stage;
+    run_until_backed_up(&site.host("a").with("--keep-within", "90d")).await;
+    let near = Agent::with_directory(&stage.path("near"));
+    run_until_backed_up(&near.at(&stage.cluster).with("--keep-last", "1")).await;
+
+    near.with("--store", text(&stage.store_dir)).backup(&["copy"]).await.ok();
+    assert_eq!(site.policy()["policy"]["settings"]["keep-within"], "90d");
+    stage.store.backup(&["prune"]).await.ok();
+    assert_eq!(site.ids().await.len(), 2);
+}
