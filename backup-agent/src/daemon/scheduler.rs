@@ -47,10 +47,12 @@ impl Daemon {
         self.adopt_policy();
         tenure.run_until_cancelled(mark_unresponsive(self.store.as_ref())).await;
         self.start_recorder(tenure);
+        // A new cluster can bring a new policy. Adopting that must not hide the change of the ID.
+        let mut awaited_id = None;
         let result = loop {
             let now = Timestamp::now();
             // Before the store is read, because a recovery may finish meanwhile.
-            let known_id = self.decisions.borrow().cluster_id;
+            let known_id = awaited_id.take().or(self.decisions.borrow().cluster_id);
             self.set_watchdog_deadline(now, STILL_READING.to_owned());
             let due_at = match tenure.run_until_cancelled(Box::pin(self.next_due_at(now))).await {
                 None => break Ok(()),
@@ -73,6 +75,7 @@ impl Daemon {
                 WakeReason::Stopped => break Ok(()),
                 WakeReason::ClockJumpedBack => self.forget_times(),
                 WakeReason::PolicyChanged => {
+                    awaited_id = known_id;
                     self.stop_recorder().await;
                     self.start_recorder(tenure);
                 }
