@@ -172,7 +172,8 @@ impl CopyCommand {
             if policy.origin != Origin::Stored || !in_scope(timeline, self.cluster_id.as_deref()) {
                 continue;
             }
-            for (_, to) in stores.iter().filter(|(own, _)| own.lease_written_at(cluster).is_none()) {
+            for (_, to) in stores.iter().filter(|(own, _)| own.lease_written_at(cluster).is_none())
+            {
                 // A store that is only copied from may be read-only.
                 if let Err(error) = policy.clone().save(to.as_ref()).await {
                     tracing::warn!(%error, "cannot copy the cluster's policy");
