@@ -20,7 +20,7 @@ const SYSTEMD_NOTIFY_URL: &str = "notify-url";
 #[command(next_help_heading = "Notifications")]
 pub struct WebhookFlags {
     /// File whose first line is a webhook URL: Slack, DingTalk, WeCom, Feishu or your own. Failures, recoveries, failed drills, new
-    /// timelines and key losses are posted to it. Default: the systemd credential "notify-url"
+    /// timelines, key losses and the cluster's faults are posted to it. Default: the systemd credential "notify-url"
     #[arg(long, env = "QUORATE_BACKUP_NOTIFY_URL_FILE", value_name = "FILE")]
     pub notify_url_file: Option<PathBuf>,
     /// Message format of the webhook [default: chosen by the URL's host]

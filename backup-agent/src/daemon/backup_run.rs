@@ -194,10 +194,15 @@ impl Daemon {
     ) {
         self.retry = retry;
         let event = Event::of_error(Kind::BackupFailed, error);
-        self.notifications.send(match backup {
+        let event = match backup {
             Some(backup) => event.about(backup),
             None => Event { timeline: self.status.status().timeline, ..event },
-        });
+        };
+        if matches!(error, BackupError::Cluster { .. } | BackupError::NoQuorum) {
+            self.notifications.send_symptom(event);
+        } else {
+            self.notifications.send(event);
+        }
         let hint = error.hint().map(|hint| hint.render(&self.options.place));
         tracing::error!(%error, hint, "backup failed");
         self.manager.status(&format!("failing: {error}"));

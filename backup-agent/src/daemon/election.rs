@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_backup::store::{Replica, replicas};
+use quorate_backup::store::{Replica, SnapshotStore, replicas};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -240,13 +240,17 @@ impl Election {
         }
     }
 
-    /// The stores in a fixed order, so that all agents use the same lease even if they list the stores differently.
-    /// Reverse order puts `s3://` buckets first, because a directory may be local to each host.
     fn stores(&self) -> Vec<Replica> {
-        let mut stores = replicas(&self.connections.borrow().store);
-        stores.sort_by_key(|replica| std::cmp::Reverse(replica.store.describe()));
-        stores
+        stores_in_order(&self.connections.borrow().store)
     }
+}
+
+/// The stores in a fixed order, so that all agents use the same lease even if they list the stores differently.
+/// Reverse order puts `s3://` buckets first, because a directory may be local to each host.
+pub(super) fn stores_in_order(all: &Arc<dyn SnapshotStore>) -> Vec<Replica> {
+    let mut stores = replicas(all);
+    stores.sort_by_key(|replica| std::cmp::Reverse(replica.store.describe()));
+    stores
 }
 
 fn log_role(decision: &Decision) {

@@ -21,7 +21,7 @@ use super::probe::Reachability;
 use super::status_file::Report;
 
 /// A new holder reads the lease back after this long, because a store may ignore the condition of a write.
-const SETTLE_TIME: Duration = Duration::from_millis(500);
+pub(super) const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

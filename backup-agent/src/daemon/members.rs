@@ -58,6 +58,10 @@ impl MembersFile {
         Self { path: spool_dir.join(format!("quorate-backup.{hash}.members")), configured }
     }
 
+    pub(super) fn cluster_id(&self) -> Option<u64> {
+        self.read().map(|known| known.cluster_id)
+    }
+
     pub fn followed(&self) -> Vec<String> {
         self.read().unwrap_or_default().followed().to_vec()
     }

@@ -1,12 +1,15 @@
 //! The long-running agent: takes backups on a schedule, records deltas, prunes and reports its status.
 
 mod active_agent;
+mod alert_delivery;
+mod alert_ledger;
 mod backfill;
 mod backoff;
 mod backup_requests;
 mod backup_run;
 mod ca_expiry;
 mod clock;
+mod cluster_alerts;
 mod delta_writer;
 mod early_watch;
 mod election;

@@ -30,13 +30,14 @@ pub(super) struct Contact {
     pub(super) position: Option<Position>,
 }
 
-/// Publishes `None` until the first probe has finished.
+/// Publishes `None` until the first probe has finished. With `known_id`, an agent that starts while its member is down
+/// still finds the lease, and stands by instead of reporting failures.
 pub(super) async fn keep_probing(
     connections: watch::Receiver<Arc<Connections>>,
     contact: watch::Sender<Option<Contact>>,
+    mut known_id: Option<u64>,
     every: Duration,
 ) {
-    let mut known_id = None;
     for sequence in 0.. {
         let client = connections.borrow().client.clone();
         let had_quorum =

@@ -61,6 +61,11 @@ pub struct DaemonOptions {
 }
 
 impl DaemonOptions {
+    /// How long the cluster must be without a quorum to raise an alert. A standby that reaches one takes over sooner.
+    pub(super) fn cluster_outage_min(&self) -> Duration {
+        self.overdue_after.max(2 * self.lease_duration)
+    }
+
     pub(super) fn cadence(&self) -> Option<Cadence> {
         let allowance = self.jitter.delay() + self.overdue_after + self.deadline;
         Cadence::of(&self.rules.schedule, allowance.try_into().ok()?)

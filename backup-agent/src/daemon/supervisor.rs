@@ -17,9 +17,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::cluster_alerts::ClusterAlerts;
 use super::election::{Decision, Election};
 use super::fence::Fence;
-use super::members::follow;
+use super::members::{MembersFile, follow};
 use super::notifications::Notifications;
 use super::policy::Follower;
 use super::probe::{Reachability, keep_probing};
@@ -48,17 +49,24 @@ impl Daemon {
             tracing::warn!(%error, "cannot notify the service manager");
         }
         status.update_if_changed(|status| status.cadence = options.cadence());
-        let (notifications, delivery) = Notifications::start(reloader.subscribe(), status.clone());
         let (mut helpers, mut election) = (JoinSet::new(), JoinSet::new());
         let resign = CancellationToken::new();
-        let follower = Follower::new(&options, status.clone(), notifications.clone());
         // With `--runs`, skip the election. As a standby, the agent would never complete its runs and so would never
         // exit.
         let role = if options.runs_max.is_some() { Role::Uncoordinated } else { Role::Starting };
         let decisions = watch::Sender::new(Decision::new(role));
+        let (notifications, delivery) = Notifications::start(
+            reloader.subscribe(),
+            decisions.subscribe(),
+            status.clone(),
+            &options,
+        );
+        let follower = Follower::new(&options, status.clone(), notifications.clone());
         if role == Role::Starting {
             let (contact, contacts) = watch::channel(None);
-            helpers.spawn(keep_probing(reloader.subscribe(), contact, options.lease_duration / 6));
+            let known_id = options.members.as_ref().and_then(MembersFile::cluster_id);
+            let every = options.lease_duration / 6;
+            helpers.spawn(keep_probing(reloader.subscribe(), contact, known_id, every));
             let every = options.lease_duration / 3;
             helpers.spawn(follower.clone().run(reloader.subscribe(), contacts.clone(), every));
             let campaign =
@@ -81,13 +89,10 @@ impl Daemon {
             follower,
             status.clone(),
             manager,
-            notifications.clone(),
+            notifications,
             decisions.subscribe(),
         );
-        let (deadlines, limit) =
-            (daemon.watchdog_deadline.subscribe(), daemon.options.overdue_after);
-        helpers.spawn(watchdog::run(deadlines, status.clone(), notifications, limit));
-        helpers.spawn(store_outage::run(reloader.subscribe(), status.clone()));
+        daemon.start_monitors(&mut helpers);
         let (members, every) = (daemon.options.members.clone(), daemon.options.lease_duration / 6);
         let result = tokio::select! {
             result = Box::pin(daemon.alternate(stop)) => result,
@@ -108,6 +113,24 @@ impl Daemon {
         status.update(|status| status.state = DaemonState::Stopped);
         tracing::info!(n_runs, "agent stopped");
         result
+    }
+
+    fn start_monitors(&self, helpers: &mut JoinSet<()>) {
+        helpers.spawn(watchdog::run(
+            self.watchdog_deadline.subscribe(),
+            self.status.clone(),
+            self.notifications.clone(),
+            self.options.overdue_after,
+        ));
+        helpers.spawn(store_outage::run(self.reloader.subscribe(), self.status.clone()));
+        let alerts = ClusterAlerts {
+            connections: self.reloader.subscribe(),
+            decisions: self.decisions.clone(),
+            status: self.status.clone(),
+            notifications: self.notifications.clone(),
+            options: self.options.clone(),
+        };
+        helpers.spawn(alerts.run());
     }
 
     /// Alternates between standing by and working as the active agent, until the agent stops.

@@ -81,7 +81,7 @@ impl RecordingAlert {
         // standby. Only a newer `recorded_at` shows that an agent is recording.
         let at = status.recorded_at.filter(|at| self.is_raised && Some(*at) != self.recorded_at)?;
         self.is_raised = false;
-        Some(Event::new(Kind::RecordingRecovered, format!("all changes up to {at:.0} are stored")))
+        Some(Event::recording_recovered(at))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Health, metrics and notifications when backups stop or the cluster loses its data.
 
 use serde_json::Value;
+use testbed::wait::{Polling, until};
 
 use crate::support::{
     Agent, Inbox, Observed, Stage, YEARLY, assert_shows, put_many, text, write_script,
@@ -31,10 +32,20 @@ async fn a_hung_drill_makes_the_next_backup_overdue() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_backup_without_quorum_is_a_failure() {
-    let Stage { cluster, store, agent, .. } = &mut Stage::start("3.7.4", 2).await;
+    let Stage { cluster, store, agent, dir, .. } = &mut Stage::start("3.7.4", 2).await;
     let inbox = Inbox::start().await;
+    let log = dir.path().join("log");
+    let hook = format!("echo $QUORATE_NOTIFY_EVENT >> {log:?}");
+    let agent = agent
+        .with("--on-failure", &hook)
+        .with("--on-success", &hook)
+        .with("--lease-duration", "6s");
+    let until_run_for = async |event: &str| {
+        let has_run = async || std::fs::read_to_string(&log).is_ok_and(|log| log.contains(event));
+        until(event, Polling::secs(60), has_run).await;
+    };
     let flags = ["--schedule", "@every 2s", "--delta-every", "1s", "--overdue-after", "15s"];
-    let running = Observed::start(&inbox.attach(agent), &flags);
+    let running = Observed::start(&inbox.attach(&agent), &flags);
     running.until_healthy("active").await;
     cluster.kill(1);
     let failing = running.until_problem("has no quorum").await;
@@ -42,14 +53,17 @@ async fn a_backup_without_quorum_is_a_failure() {
         running.until(|status| status["n_failed"].as_u64() > failing["n_failed"].as_u64()).await;
     assert_eq!(later["last_success_at"], failing["last_success_at"]);
     running.assert_metrics(&["failing 1", "healthy 0"]).await;
-    inbox.wait_for("recording_failed").await;
+    until_run_for("backup_failed").await;
+    until_run_for("recording_failed").await;
+    inbox.wait_for("no_quorum").await;
     let shown = store.backup(&["status", "--max-age", "1s"]).await.fails(9);
     assert!(shown.stdout.contains("from a member without quorum, "), "{}", shown.stdout);
     assert!(shown.stderr.contains("quorate doctor"), "{}", shown.stderr);
     cluster.restart(1).await;
-    inbox.wait_for("backup_recovered").await;
-    inbox.wait_for("recording_recovered").await;
-    assert_eq!(inbox.events().iter().filter(|event| *event == "backup_failed").count(), 1);
+    until_run_for("backup_recovered").await;
+    until_run_for("recording_recovered").await;
+    inbox.wait_for("quorum_recovered").await;
+    assert_eq!(inbox.events(), ["no_quorum", "quorum_recovered"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

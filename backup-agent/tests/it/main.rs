@@ -7,6 +7,7 @@ mod blank_host;
 mod chat;
 mod clients;
 mod closed_pipe;
+mod cluster_alerts;
 mod cluster_choice;
 mod compatibility;
 mod cross_check;

@@ -15,6 +15,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use rcgen::{
@@ -86,6 +87,15 @@ impl Pki {
     /// Signs a certificate; files of the same name are replaced.
     pub fn issue(&self, leaf: &Leaf<'_>) -> Result<Pair> {
         let (params, key) = (leaf.params()?, KeyPair::generate()?);
+        let certificate = params.signed_by(&key, &self.issuer)?;
+        self.write(leaf, params, certificate.pem(), &key)
+    }
+
+    /// Like [`Pki::issue`], for a certificate that expires after `lifetime`.
+    pub fn issue_for(&self, leaf: &Leaf<'_>, lifetime: Duration) -> Result<Pair> {
+        let mut params = leaf.params()?;
+        params.not_after = date_time_ymd(1970, 1, 1) + SystemTime::UNIX_EPOCH.elapsed()? + lifetime;
+        let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         self.write(leaf, params, certificate.pem(), &key)
     }

@@ -1,13 +1,16 @@
 //! The content of a notification. The webhook and the commands get the same fields.
 
 use quorate_advice::{Call, Flag, Hint};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::error::BackupError;
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, selector};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+/// Chat services reject long messages, and the kernel rejects long variables.
+pub(super) const TEXT_CHARS_MAX: usize = 2000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     BackupSucceeded,
@@ -26,6 +29,17 @@ pub enum Kind {
     KeyLoss,
     /// A cluster that a recovery has replaced serves beside its replacement.
     TwoClusters,
+    // The cluster's own faults, each followed by its end. They run no command.
+    NoQuorum,
+    QuorumRecovered,
+    MemberDown,
+    MemberRecovered,
+    AlarmRaised,
+    AlarmCleared,
+    SpaceLow,
+    SpaceRecovered,
+    CertificateExpiring,
+    CertificateRenewed,
     /// Sent by `setup`.
     Test,
 }
@@ -49,12 +63,22 @@ impl Kind {
             Self::NewTimeline => "New timeline",
             Self::KeyLoss => "The cluster lost most of its keys",
             Self::TwoClusters => "CRITICAL: split brain",
+            Self::NoQuorum => "CRITICAL: the cluster is not serving",
+            Self::QuorumRecovered => "The cluster serves again",
+            Self::MemberDown => "A member is down",
+            Self::MemberRecovered => "A member is no longer down",
+            Self::AlarmRaised => "CRITICAL: the cluster has an alarm",
+            Self::AlarmCleared => "An alarm was cleared",
+            Self::SpaceLow => "The database will soon be full",
+            Self::SpaceRecovered => "The database has room again",
+            Self::CertificateExpiring => "A certificate needs renewal",
+            Self::CertificateRenewed => "The certificates were renewed",
             Self::Test => "Test message",
         }
     }
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
     #[serde(rename = "event")]
     pub kind: Kind,
@@ -102,6 +126,15 @@ impl Event {
 
     pub fn succeeded(backup: &Manifest) -> Self {
         Self::new(Kind::BackupSucceeded, format!("backup {} stored", backup.id)).about(backup)
+    }
+
+    pub fn recording_recovered(at: jiff::Timestamp) -> Self {
+        Self::new(Kind::RecordingRecovered, format!("all changes up to {at:.0} are stored"))
+    }
+
+    /// Cuts the message to what a webhook receives.
+    pub fn shortened(self) -> Self {
+        Self { message: self.message.chars().take(TEXT_CHARS_MAX).collect(), ..self }
     }
 
     /// The events that a stored backup reveals: a rollback or replacement of the cluster, and the loss of most keys.

@@ -6,12 +6,9 @@ use quorate_advice::{Flag, Place};
 use quorate_files::durable::create_private_file;
 use serde_json::{Map, Value};
 
-use super::event::{Event, Kind};
+use super::event::{Event, Kind, TEXT_CHARS_MAX};
 use super::hook::{self, HOOK_TIMEOUT};
 use crate::notify::webhook::Webhook;
-
-/// Chat services reject long messages, and the kernel rejects long variables.
-const TEXT_CHARS_MAX: usize = 2000;
 
 #[derive(Clone, Debug)]
 pub struct Notifier {
@@ -74,7 +71,10 @@ impl Notifier {
 
 /// Posts a message that shows whether notifications arrive.
 pub async fn send_test(webhook: &Webhook, host: &str, store: &str) -> Result<(), String> {
-    let event = Event::new(Kind::Test, "failed backups and data loss will be reported here");
+    let event = Event::new(
+        Kind::Test,
+        "failed backups, data loss and cluster faults will be reported here",
+    );
     webhook.call(Some(&fields(&event, host, store, &Place::default()))).await
 }
 

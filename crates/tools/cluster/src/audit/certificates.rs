@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::{Config, Tls};
 use quorate_net::{CertificateInfo, MemberUrl, TrustedCas};
@@ -70,6 +70,17 @@ pub(super) async fn inspect(
     }
     result.found.extend(used_cas.into_iter().map(|ca| ca.facts));
     result
+}
+
+/// The audit of the certificates alone, for a caller that runs no [`super::Auditor`].
+pub fn read_certificates<'a>(
+    config: &'a Config,
+    cluster: &'a ClusterSnapshot,
+    timeout: Duration,
+) -> BoxFuture<'a, Dated<Certificates>> {
+    Box::pin(async move {
+        Dated { at: cluster.at, result: inspect(config, cluster, timeout, None).await }
+    })
 }
 
 /// When the first CA expires that the server certificates at the configured endpoints depend on. `None` without a CA

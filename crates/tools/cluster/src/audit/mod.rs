@@ -23,7 +23,7 @@ mod stored_hashes;
 mod voters;
 
 pub use backup::BackupSource;
-pub use certificates::ca_expiry;
+pub use certificates::{ca_expiry, read_certificates};
 pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use host::{HostScope, archived_logs, examine_host_alone};

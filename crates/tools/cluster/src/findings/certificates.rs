@@ -106,10 +106,6 @@ fn findings(cluster: &ClusterSnapshot, all: &[Certificate]) -> Vec<Finding> {
             role.label(),
             title_suffix(defect, &alike, cluster.at)
         );
-        let subject = match (defect, role) {
-            (Defect::Expiry, Role::Server) => severity.label().to_owned(),
-            _ => format!("{} {defect:?} {}", role.label(), severity.label()).to_lowercase(),
-        };
         let evidence: Vec<String> = alike.iter().map(|cert| evidence(defect, cert)).collect();
         let is_forecast =
             defect == Defect::Expiry && alike.iter().all(|it| it.not_after > cluster.at);
@@ -118,13 +114,25 @@ fn findings(cluster: &ClusterSnapshot, all: &[Certificate]) -> Vec<Finding> {
         let renewal = renewal(cluster, &owners, role).filter(|_| defect == Defect::Expiry);
         Finding { nature, topic, ..Finding::new(Rule::Certificate, severity, title) }
             .about(owners.iter().map(|member| member.id))
-            .subject(subject)
+            .subject(subject(defect, role, severity))
             .evidence(evidence.join("; "))
             .advice(advice(defect, role))
             .and(&local_file(cluster, &owners, role).unwrap_or_default())
             .steps(cluster, "run", renewal)
     });
     findings.collect()
+}
+
+fn subject(defect: Defect, role: Role, severity: Severity) -> String {
+    match (defect, role) {
+        (Defect::Expiry, Role::Server) => severity.label().to_owned(),
+        _ => format!("{} {defect:?} {}", role.label(), severity.label()).to_lowercase(),
+    }
+}
+
+/// Whether a finding of this rule is about the expiry of certificates with this role.
+pub(super) fn is_expiry_of(finding: &Finding, role: Role) -> bool {
+    finding.subject == subject(Defect::Expiry, role, finding.severity)
 }
 
 /// The one step that renews all that is due on this host, if its installer has one.

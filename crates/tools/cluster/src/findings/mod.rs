@@ -3,6 +3,7 @@
 //! A rule that lacks its input reports "not checked", with the reason and a remedy, instead of passing. A rule that has
 //! nothing to check in this cluster reports "not applicable".
 
+mod alerts;
 mod backup;
 mod certificates;
 mod consistency;
@@ -41,6 +42,7 @@ mod thresholds;
 mod two_clusters;
 mod versions;
 
+pub use alerts::{Alert, Alerts};
 pub use consistency::Agreement;
 pub use coverage::names;
 pub use load::needs_longer_observation;

@@ -4,8 +4,9 @@
 /// The subdirectory of a timeline that holds the later generations.
 pub const DIRECTORY: &str = "state";
 /// Every object that can be written hundreds of times must be listed here.
-const OVERWRITTEN: [&str; 6] = [
+const OVERWRITTEN: [&str; 7] = [
     "agents.json",
+    "alerts.json",
     "checkpoint.json",
     "damaged.json",
     "index.json.zst",
