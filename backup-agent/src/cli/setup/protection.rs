@@ -6,7 +6,7 @@ use quorate_context::Ui;
 use quorate_control::Hosts;
 use quorate_host::installation::AgentPod;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::{MemberHost, list};
+use quorate_recovery::MemberHost;
 use serde::{Deserialize, Serialize};
 
 use super::backup_settings::BackupSettings;
@@ -113,7 +113,7 @@ impl Protection<'_> {
         let mount = if paths.is_empty() {
             String::new()
         } else {
-            format!(" Mount the other hosts' {} first.", printable(list(&paths).as_bytes()))
+            format!(" Mount the other hosts' {} first.", printable(paths.join(" and ").as_bytes()))
         };
         let name = &host.name;
         format!(
