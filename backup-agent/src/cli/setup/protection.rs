@@ -5,8 +5,8 @@ use quorate_advice::{Flag, Place};
 use quorate_context::Ui;
 use quorate_control::Hosts;
 use quorate_host::installation::AgentPod;
-use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::MemberHost;
+use quorate_recovery::error::{RecoveryError, Result};
 use serde::{Deserialize, Serialize};
 
 use super::backup_settings::BackupSettings;
