@@ -74,13 +74,6 @@ impl Daemon {
             election.spawn(campaign.run(contacts, decisions.clone(), resign.clone()));
             let attendance = Attendance::new(reloader.subscribe(), status.clone(), &options);
             election.spawn(attendance.run(decisions.subscribe(), resign.clone()));
-            let fence = Fence {
-                connections: reloader.subscribe(),
-                notifications: notifications.clone(),
-                place: options.place.clone(),
-                leases: LeaseWatch::default(),
-            };
-            helpers.spawn(fence.run(options.lease_duration / 6));
             helpers.spawn(member_files::run(reloader.subscribe(), follower.clone()));
         }
         let mut daemon = Self::new(
@@ -123,6 +116,16 @@ impl Daemon {
             self.options.overdue_after,
         ));
         helpers.spawn(store_outage::run(self.reloader.subscribe(), self.status.clone()));
+        if self.options.runs_max.is_some() {
+            return;
+        }
+        let fence = Fence {
+            connections: self.reloader.subscribe(),
+            notifications: self.notifications.clone(),
+            place: self.options.place.clone(),
+            leases: LeaseWatch::default(),
+        };
+        helpers.spawn(fence.run(self.options.lease_duration / 6));
         let alerts = ClusterAlerts {
             connections: self.reloader.subscribe(),
             decisions: self.decisions.clone(),
