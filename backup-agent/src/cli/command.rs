@@ -101,8 +101,9 @@ pub enum BackupCommand {
     /// others are kept. It needs root. Unless you name a cluster, it uses the member on this host and never the default endpoint.
     ///
     /// By default, the service takes a backup every hour and deletes older ones, keeping 24 hourly, 7 daily, 5 weekly and 12 monthly
-    /// backups. On a terminal, it offers alerts, point-in-time recovery and a weekly drill. With --yes, these need
-    /// --notify-url-file, --delta-every and --drill-schedule.
+    /// backups. It also records every change, and tests a restore every week. If the store has a policy for the cluster, that
+    /// applies instead, and a flag changes it for every host. For a new S3 store, it offers to generate a key. With --yes, pass
+    /// --encrypt-to with a public key, or none.
     ///
     /// With --notify-url-file, it sends a test message, and saves the URL if the webhook accepts it.
     Setup(Box<SetupCommand>),

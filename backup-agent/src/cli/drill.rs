@@ -6,8 +6,9 @@ use clap::Args;
 use quorate_backup::backup::v2_keys::require_accepted_in;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::resolve::{Request, Target};
-use quorate_backup::restore::drill::{Drill, DrillReport, default_server};
+use quorate_backup::format::manifest::Manifest;
+use quorate_backup::resolve::{Request, Target, resolve};
+use quorate_backup::restore::drill::{Drill, DrillReport, SERVERS, default_server};
 use quorate_backup::system::spool::Spool;
 use quorate_context::{Context, Output, Ui};
 
@@ -30,7 +31,7 @@ pub struct DrillCommand {
     /// Cluster ID (hex), if several clusters share the store
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Server binary [default: quorate-server if it is on the PATH, or else etcd]
+    /// Server binary [default: the cluster's server on the PATH, or else the other one]
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
     server_binary: Option<PathBuf>,
     /// Directory for the restored data
@@ -48,30 +49,23 @@ impl DrillCommand {
     }
 
     async fn drill(&self, context: &Context) -> Result<()> {
-        let Context { ui, place, connection, .. } = context;
         let spool = Spool::open(&self.spool_dir)?;
-        let binary = &self.server_binary.clone().unwrap_or_else(default_server);
-        let drill = Drill {
-            binary,
-            credentials: super::cluster::password_credentials(connection)?,
-            cluster: None,
-            place,
+        let Some(path) = &self.from_file else {
+            return Box::pin(self.drill_backup(spool.path(), context)).await;
         };
-        match &self.from_file {
-            Some(path) => {
-                show(&Box::pin(drill.run_file(path, spool.path())).await?, "file", binary, ui);
-                Ok(())
-            }
-            None => Box::pin(self.drill_backup(drill, spool.path(), context)).await,
-        }
+        let binary = &self.server(None);
+        let report = Box::pin(new_drill(binary, context)?.run_file(path, spool.path())).await?;
+        show(&report, "file", binary, &context.ui);
+        Ok(())
     }
 
-    async fn drill_backup(
-        &self,
-        drill: Drill<'_>,
-        directory: &Path,
-        context: &Context,
-    ) -> Result<()> {
+    /// Without any, the drill fails with the usual hint.
+    fn server(&self, backup: Option<&Manifest>) -> PathBuf {
+        let server = self.server_binary.clone().or_else(|| default_server(backup));
+        server.unwrap_or_else(|| SERVERS[0].into())
+    }
+
+    async fn drill_backup(&self, directory: &Path, context: &Context) -> Result<()> {
         let ui = &context.ui;
         let store = required_store(&self.store).await?;
         let (store, keys) = (store.as_ref(), &self.store.keys()?);
@@ -90,7 +84,9 @@ impl DrillCommand {
             None
         };
         let cluster = connected.as_ref().and_then(|client| client.as_ref().ok());
-        let binary = drill.binary;
+        let plan = resolve(&catalogue, scope, target).ok();
+        let binary = &self.server(plan.as_ref().map(|plan| &plan.base));
+        let drill = new_drill(binary, context)?;
         let mut report = Drill { cluster, ..drill }.run(&request, &catalogue).await?;
         if let Some(Err(error)) = &connected {
             report.not_compared = Some(error.to_string());
@@ -110,6 +106,11 @@ impl DrillCommand {
         let base = catalogue.backups.iter().find(|backup| backup.id.as_str() == report.id);
         base.map_or(Ok(()), |base| require_accepted_in(&catalogue, base))
     }
+}
+
+fn new_drill<'a>(binary: &'a Path, context: &'a Context) -> Result<Drill<'a>> {
+    let credentials = super::cluster::password_credentials(&context.connection)?;
+    Ok(Drill { binary, credentials, cluster: None, place: &context.place })
 }
 
 fn show(report: &DrillReport, kind: &str, binary: &Path, ui: &Ui) {

@@ -11,6 +11,7 @@ use super::flags::OptionalStoreFlags;
 use super::plugin::PluginCommand;
 use super::recover::PodOperation;
 use super::run::DefragFlags;
+use super::setup::PolicyCommand;
 use crate::pod::{self, InitialData, Proposal};
 
 #[derive(Debug, Subcommand)]
@@ -51,6 +52,8 @@ pub enum PodCommand {
         #[command(flatten)]
         flags: DefragFlags,
     },
+    /// Read or change the backup policy, for `kubectl quorate backup setup`
+    Policy(Box<PolicyCommand>),
     #[command(flatten)]
     Recovery(PodOperation),
     #[command(flatten)]
@@ -78,6 +81,7 @@ impl PodCommand {
                 pod::prepare(pod, place, initial_data).await
             }
             Self::Recovery(operation) => operation.run(&context.ui).await,
+            Self::Policy(command) => Ok(Box::pin(command.run(context)).await?),
             Self::Plugin(command) => Ok(command.run(&context.ui)?),
             Self::Watch => pod::watch(&Pod::current()?, place).await,
             Self::Settle { replicas, store } => {

@@ -8,14 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::{ArgAction, Args, value_parser};
 use jiff::SignedDuration;
-use quorate_advice::{Flag, Place};
+use quorate_advice::Place;
 use quorate_backup::cluster_policy::PolicySettings;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::{
     Jitter, RetentionPolicy, Schedule, is_off, parse_at_least, parse_delta_interval,
     parse_duration, parse_seconds,
 };
-use quorate_backup::restore::drill::default_server;
 use quorate_backup::system::secret::systemd_credentials;
 use quorate_cluster::plan::MinGain;
 use quorate_context::Context;
@@ -100,7 +99,7 @@ pub struct RunSettings {
     /// Cron schedule for restore drills, or "off". A drill runs after the first backup that follows each scheduled time
     #[arg(long, env = "QUORATE_BACKUP_DRILL_SCHEDULE", value_name = "CRON")]
     drill_schedule: Option<String>,
-    /// Server binary for drills [default: quorate-server if it is on the PATH, or else etcd]
+    /// Server binary for drills [default: the cluster's server on the PATH, or else the other one]
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
     server_binary: Option<PathBuf>,
     /// Cron schedule for defragmenting the members that have enough to gain, one at a time [default: off]
@@ -141,9 +140,6 @@ pub struct DefragFlags {
 
 /// `None` turns recording off.
 type DeltaInterval = Option<Duration>;
-
-/// The settings of the jobs that can be turned off.
-pub const OPTIONAL_JOBS: [Flag; 3] = [Flag::DeltaEvery, Flag::DrillSchedule, Flag::DefragSchedule];
 
 impl DefragFlags {
     pub fn min_gain(&self) -> MinGain {
@@ -220,7 +216,7 @@ impl RunSettings {
             deadline: Duration::from_secs(self.deadline),
             overdue_after: self.overdue_after,
             grace: Duration::from_secs(self.grace),
-            server_binary: self.server_binary.clone().unwrap_or_else(default_server),
+            server_binary: self.server_binary.clone(),
             defrag,
             runs_max: None,
             lease_duration: self.lease_duration,

@@ -11,7 +11,7 @@ use quorate_backup::health::{Cause, Health, Offer};
 use quorate_backup::notify::{Event, Kind};
 use quorate_backup::policy::{Due, Jitter, Schedule, next_due};
 use quorate_backup::resolve::{Request, Target};
-use quorate_backup::restore::drill::Drill;
+use quorate_backup::restore::drill::{Drill, default_server};
 use quorate_backup::restore::loopback_server::in_one_line;
 use quorate_backup::system::spool::Spool;
 
@@ -101,10 +101,20 @@ async fn drill_if_due(
     if matches!(due, Due::At(_)) && catalogue.drill_failure(&manifest.cluster_id).is_none() {
         return Ok(None);
     }
-    let spool = Spool::open(&backup_options.spool_dir)?;
     let (cluster, keys) = (&connections.client, &backup_options.packing.keys);
+    // The policy is for all hosts. One that cannot run a drill has learned nothing about the backups.
+    if keys.encrypts() && !keys.decrypts_own() {
+        tracing::info!("skipping the drill, because this host has no private key");
+        return Ok(None);
+    }
+    let Some(binary) = options.server_binary.clone().or_else(|| default_server(Some(manifest)))
+    else {
+        tracing::info!("skipping the drill, because this host has no server binary");
+        return Ok(None);
+    };
+    let spool = Spool::open(&backup_options.spool_dir)?;
     let drill = Drill {
-        binary: &options.server_binary,
+        binary: &binary,
         credentials: cluster.config().credentials.clone(),
         cluster: Some(cluster),
         place: &options.place,
@@ -118,7 +128,14 @@ async fn drill_if_due(
         directory: spool.path(),
         may_mark: true,
     };
-    let report = drill.run(&request, &catalogue).await?;
+    let report = match drill.run(&request, &catalogue).await {
+        // Such as for lack of space or of root's password. If drills have worked before, somebody relies on them.
+        Err(error @ BackupError::Refused { .. }) if last.is_none() => {
+            tracing::info!(%error, "skipping the drill, because it cannot run on this host");
+            return Ok(None);
+        }
+        result => result?,
+    };
     report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     tracing::info!(id = %report.id, revision = report.revision, seconds = report.seconds, not_compared = report.not_compared, lacks_v2_keys = report.lacks_v2_keys, "restore drill passed");
     report.record(store, &catalogue).await.map(Some)

@@ -43,8 +43,8 @@ pub struct DaemonOptions {
     pub deadline: Duration,
     /// How long a running backup may continue after a stop signal.
     pub grace: Duration,
-    /// The server that drills start.
-    pub server_binary: PathBuf,
+    /// The server that drills start. `None` for the cluster's.
+    pub server_binary: Option<PathBuf>,
     /// `None` disables defragmentation.
     pub defrag: Option<DefragOptions>,
     /// Stop after this many runs, for tests and oneshot units.

@@ -47,8 +47,9 @@ fn backups_continue_after_each_rotation_and_without_the_home_directory() -> Resu
     ))?;
     let tls = "--cacert tls/ca.crt --cert tls/server.crt --key tls/server.key";
     let endpoint = host.client_url();
-    let shown = host
-        .run(&format!("{SETUP} {OFTEN} --store s3://backups/prod --endpoints {endpoint} {tls}"))?;
+    let shown = host.run(&format!(
+        "{SETUP} {OFTEN} --encrypt-to none --store s3://backups/prod --endpoints {endpoint} {tls}"
+    ))?;
     ensure!(!shown.contains("Needs"), "{shown}");
     check_backups_continue(&lab, 0)?;
 

@@ -99,7 +99,7 @@ async fn a_backup_records_its_members_settings_without_secrets() {
     fs::write(host.path(UNIT), &unit).expect("written");
     let setup =
         Agent::with_s3(&s3, "prod").with_variable("QUORATE_HOST_ROOT", text(&host.path("")));
-    setup.backup(&["setup", "--yes"]).await.ok();
+    setup.backup(&["setup", "--yes", "--encrypt-to=none"]).await.ok();
 
     let manifest = host.agent().back_up().await;
     let recorded = &manifest["installation"];

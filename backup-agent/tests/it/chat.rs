@@ -87,6 +87,7 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
     let chat = Chat::start(Feishu, ChatFault::None).await;
     let setup = on_host(Agent::with_s3(&s3, "p"))
         .with("--s3-region", "us-east-1")
+        .with("--encrypt-to", "none")
         .at(&cluster)
         .with("--notify-url-file", chat.url_file());
     let planned = setup.backup(&["setup", "--dry-run", "-v"]).await.ok().stdout;

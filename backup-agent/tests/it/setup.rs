@@ -15,10 +15,13 @@ use crate::support::{
 };
 
 pub const SETTINGS: &str = "etc/default/quorate-backup-agent";
+/// Stands for the private key on the screen, as an answer.
+pub const SHOWN_KEY: &str = "(the key)";
 
 /// A host with Debian's unit for a real etcd that requires client certificates.
 pub struct Host {
     pub cluster: Cluster,
+    pub pki: Pki,
     root: TempDir,
 }
 
@@ -28,7 +31,8 @@ impl Host {
         let pki = Pki::new(&root.path().join("pki")).expect("a CA");
         let program = reference(Version::V3_7_4, "etcd");
         let plan = Plan { program: &program, members: 1, dir: root.path(), extra: &[] };
-        let host = Self { cluster: Cluster::start_tls(&plan, &pki).expect("etcd starts"), root };
+        let host =
+            Self { cluster: Cluster::start_tls(&plan, &pki).expect("etcd starts"), pki, root };
         let unit = format!(
             "[Service]\nExecStart=/usr/bin/etcd --name m1 --listen-client-urls {} \
              --trusted-ca-file /pki/ca.pem --cert-file /pki/server.pem --key-file /pki/server.key\n",
@@ -53,7 +57,7 @@ impl Host {
     }
 
     /// Runs `setup` on a terminal, types each answer once its question is shown, and returns the exit code and the screen.
-    fn dialogue(&self, answers: &[(&str, &str)]) -> (Option<i32>, String) {
+    pub fn dialogue(&self, answers: &[(&str, &str)]) -> (Option<i32>, String) {
         self.dialogue_with("", &[], answers)
     }
 
@@ -65,6 +69,10 @@ impl Host {
     ) -> (Option<i32>, String) {
         converse(self.root.path(), &format!("backup setup {flags}"), variables, answers)
     }
+}
+
+pub fn shown_key(screen: &str) -> &str {
+    screen.split_whitespace().find(|word| word.starts_with("AGE-SECRET-KEY-1")).expect(screen)
 }
 
 /// Runs the agent on a terminal of the host in `root`, and types each answer once its question is shown.
@@ -93,6 +101,8 @@ pub fn converse(
             assert!(is_read, "no {question:?} in:\n{}", String::from_utf8_lossy(&shown));
             shown.extend(byte);
         }
+        let so_far = String::from_utf8_lossy(&shown);
+        let answer = if *answer == SHOWN_KEY { shown_key(&so_far) } else { answer };
         writeln!(keyboard, "{answer}").expect("typed");
     }
     screen.read_to_end(&mut shown).expect("read");
@@ -117,10 +127,8 @@ async fn prompts_repeat_after_a_wrong_answer_and_hide_secrets() {
         ("Access key ID", ACCESS_KEY),
         ("Secret access key", SECRET_KEY),
         ("Encrypt", "yes"),
-        ("Encrypt", ""),
+        ("Encrypt", "none"),
         ("Webhook URL", ""),
-        ("point-in-time", "no"),
-        ("Test a restore", "no"),
         ("Save the settings", "maybe"),
         ("Save the settings", "yes"),
     ]);
@@ -131,7 +139,7 @@ async fn prompts_repeat_after_a_wrong_answer_and_hide_secrets() {
     );
     assert_shows(
         &screen,
-        &["keep hourly 24, daily 7, weekly 5, monthly 12, and delete", "Deltas     off"],
+        &["keep hourly 24, daily 7, weekly 5, monthly 12, and delete", "Encryption off"],
     );
     assert!(!screen.contains(SECRET_KEY) && !host.read(SETTINGS).contains(SECRET_KEY), "{screen}");
     let secret = fs::metadata(host.path("etc/quorate/s3-secret-access-key")).expect("the secret");
@@ -159,8 +167,6 @@ async fn prompts_repeat_after_a_wrong_answer_and_hide_secrets() {
         ("Access key ID", "none"),
         ("Encrypt", ""),
         ("Webhook URL", ""),
-        ("point-in-time", "no"),
-        ("Test a restore", "no"),
         ("Save the settings", "no"),
     ];
     let (_, screen) = host.dialogue_with("-v", &role, &[&defaults[..3], &rest[..]].concat());
@@ -188,9 +194,8 @@ async fn the_plan_and_the_result_fit_on_one_screen() {
             ("Access key ID", ACCESS_KEY),
             ("Secret access key", SECRET_KEY),
             ("Encrypt", ""),
+            ("Paste the private key", SHOWN_KEY),
             ("Webhook URL", ""),
-            ("point-in-time", ""),
-            ("Test a restore", ""),
             ("Save the settings", "yes"),
         ],
     );
@@ -225,6 +230,7 @@ async fn the_v2_api_is_not_mentioned_while_it_has_no_keys() {
 async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
     let (host, s3) = (Host::new(), S3Server::start().await);
     let first = Agent::with_s3(&s3, "prod").with("--s3-region", "us-east-1");
+    let first = first.with("--encrypt-to", "none");
     let first = first.with_variable("QUORATE_HOST_ROOT", text(host.root.path()));
     first.backup(&["setup"]).await.fails_with(2, "--yes");
     let done = first.backup(&["setup", "--yes", "--output", "json"]).await.ok();
@@ -235,7 +241,7 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
     assert_eq!(report["changes"][0]["path"], text(&host.path(SETTINGS)));
     assert_eq!(report["changes"][0]["action"], "create");
     assert_eq!(report["is_service_started"], false);
-    let before = host.read(SETTINGS) + "# A note\nQUORATE_BACKUP_DELTA_EVERY=5s\n";
+    let before = host.read(SETTINGS) + "# A note\nQUORATE_BACKUP_GRACE=5\n";
     fs::write(host.path(SETTINGS), &before).expect("written");
 
     let unchanged = host.agent().backup(&["setup", "--dry-run"]).await.ok();
@@ -330,6 +336,7 @@ async fn the_settings_that_a_provider_needs_are_found_and_saved() {
     let agent = Agent::with_s3_at(&proxy.url, "prod")
         .with_variable("AWS_EC2_METADATA_DISABLED", "true")
         .with_variable("QUORATE_HOST_ROOT", text(host.root.path()));
+    let agent = agent.with("--encrypt-to", "none");
     let shown = agent.backup(&["setup", "--yes", "--s3-region", "eu-west-1"]).await.ok().stdout;
     assert_shows(&shown, &["Using --s3-region us-east-1", "Using --s3-checksum none"]);
     let saved = ["\nQUORATE_BACKUP_S3_REGION=us-east-1", "\nQUORATE_BACKUP_S3_CHECKSUM=none"];

@@ -54,6 +54,7 @@ fn with_keys(host: &Host, way: Way, keys: (&str, &str)) -> Agent {
 
 async fn first_setup(host: &Host, s3: &S3Server, way: Way) -> String {
     let agent = with_keys(host, way, FIRST_KEYS).with_variable("AWS_ENDPOINT_URL", &s3.url);
+    let agent = agent.with("--encrypt-to", "none").with("--drill-schedule", "off");
     agent.backup(&["setup", "--yes", "--store", &s3.store("p")]).await.ok().stdout
 }
 
@@ -100,6 +101,7 @@ async fn the_store_is_checked_only_with_what_the_service_will_have() {
         with_keys(&host, Way::Variables, FIRST_KEYS).with_variable("AWS_SESSION_TOKEN", "t");
     temporary.run(&dry_run).await.fails_with(6, "because it expires");
     let with_role = temporary
+        .with("--encrypt-to", "none")
         .with_variable("AWS_EC2_METADATA_DISABLED", "false")
         .with_variable("AWS_EC2_METADATA_SERVICE_ENDPOINT", &start_instance_role().await);
     with_role.run(&dry_run).await.ok().prints("with this host's role");
@@ -125,7 +127,7 @@ async fn alerts_and_the_clusters_keys_are_offered() {
         ["Encryption off", "Lock       no Object Lock", "Alerts     none", "Needs      ca.pem, "];
     assert_shows(&shown, &plan);
     assert_shows(&shown, &["! A rebuild also needs the keys in "]);
-    let again = setup(&host).backup(&["setup", "--yes", "--delta-every=10s"]).await.ok().stdout;
+    let again = setup(&host).backup(&["setup", "--yes", "--delta-every=5s"]).await.ok().stdout;
     assert!(!again.contains("rebuild"), "{again}");
     setup(&host).backup(&["setup", "--yes", "--include-certificates"]).await.fails(2);
 

@@ -147,6 +147,8 @@ async fn a_proxy_is_saved_until_it_is_emptied_and_its_password_is_hidden() {
     let (host, s3) = (Host::new(), S3Server::start().await);
     let setup = Agent::with_s3(&s3, "p").with_variable("QUORATE_HOST_ROOT", text(&host.path("")));
     let setup = setup
+        .with("--encrypt-to", "none")
+        .with("--drill-schedule", "off")
         .with_variable("https_proxy", "http://me:hunter2@127.0.0.1:1")
         .with_variable("no_proxy", "*");
     let shown = setup.backup(&["setup", "--yes", "-v", "--s3-region=us-east-1"]).await.ok().stdout;
@@ -190,5 +192,5 @@ async fn a_second_host_takes_the_retention_of_the_first() {
     let shown = second.backup(&["setup", "--dry-run"]).await.ok().stdout;
     assert_shows(&shown, &["Schedule   @daily", "keep daily 90, and"]);
     let shown = second.backup(&["setup", "--dry-run", "--keep-daily=3"]).await.ok().stdout;
-    assert_shows(&shown, &["has --keep-daily \"90\"", "keep daily 3, and"]);
+    assert_shows(&shown, &["change --keep-daily from 90 to 3", "keep daily 3, and"]);
 }

@@ -243,6 +243,7 @@ async fn setup_asks_about_v2_keys_once_for_all_hosts() {
     let setup = async |host: &Path| {
         std::fs::create_dir_all(host.join("etc")).expect("created");
         let agent = Agent::with_s3_at(&s3.url, "p").with_variable("QUORATE_HOST_ROOT", text(host));
+        let agent = agent.with("--encrypt-to", "none");
         agent.backup(&["setup", "--yes", "--endpoints", &cluster.endpoints()]).await
     };
     setup(hosts[0].path()).await.fails_with(7, "--ignore-v2-keys");
@@ -258,7 +259,7 @@ async fn setup_asks_about_v2_keys_once_for_all_hosts() {
     let keys = Vec::from_iter(keys.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let answers = [
         ("Access key ID", ""),
-        ("Encrypt", ""),
+        ("Encrypt", "none"),
         ("without its v2 keys", "yes"),
         ("Webhook", ""),
         ("Save the", "yes"),

@@ -1,12 +1,15 @@
 //! The steps of `backup setup`: ask, show, try the settings in a temporary pod, and apply them.
 
+use std::io;
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::process::Stdio;
 
 use quorate_advice::{Flag, Place};
 use quorate_context::{Error, Result, Ui};
-use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
+use quorate_host::installation::{SetupAnswers, SetupMessage, SetupRequest, kubeadm_files};
 use serde_json::Value;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
 
 use super::manifests::{Manifests, NAME};
 use super::trial::{self, Traces};
@@ -36,41 +39,47 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster) -> Result<()> {
         Vec::new()
     });
     let mut request = SetupRequest { cluster_files, ..SetupRequest::default() };
+    if manifests.are_installed[1] {
+        request.installed = manifests.variables(kubectl).await?;
+    }
+    let is_interactive = ui.is_interactive() && !arguments.request.flags.has(Flag::Yes);
     let mut traces = Traces::None;
     let mut image = arguments.image.clone();
     loop {
         let image = match image.take() {
             Some(image) => image,
-            None if ui.is_interactive() && !arguments.request.flags.has(Flag::Yes) => {
-                ask(ui, "The quorate-tools image", manifests.image()).await?
-            }
+            None if is_interactive => ask(ui, "The quorate-tools image", manifests.image()).await?,
             None => manifests.image().to_owned(),
         };
         manifests.set_image(&image);
         request.variables = manifests.variables(kubectl).await?;
-        let answers = ask_questions(arguments, cluster, &request).await?;
-        manifests.apply_answers(&answers);
-        if answers.is_dry_run {
-            ui.write(manifests.yaml()?);
-            return Ok(());
-        }
-        show_changes(ui, &manifests, cluster, answers.is_verbose)?;
-        if answers.is_interactive && !confirm(ui, "Take a backup, and apply this?").await? {
-            ui.note(format!("Cancelled: {}.", traces.describe()));
-            return Err(Error::silent(CANCELLED));
-        }
-        match Box::pin(trial::run(kubectl, &mut manifests, &answers, &mut traces)).await {
-            Ok(()) => break,
-            // The answers so far are the defaults of the next round.
-            Err(error) if answers.is_interactive && !is_forbidden(&error) => {
-                let hint = error.hint.as_ref().map(|hint| hint.render(&Place::default()));
-                let hint = hint.map(|hint| format!("  {hint}\n")).unwrap_or_default();
-                ui.note(format!("✗ {error}\n{hint}So far, {}.", traces.describe()));
-                ui.note("Correct the answers, or press Ctrl-C.\n");
-                request.is_retry = true;
+        let error = match ask_questions(arguments, cluster, &mut manifests, &request).await? {
+            Ok(answers) if answers.is_dry_run => {
+                ui.write(manifests.yaml()?);
+                return Ok(());
             }
-            Err(error) => return Err(error.context(traces.describe())),
+            Ok(answers) => {
+                show_changes(ui, &manifests, cluster, answers.is_verbose)?;
+                if is_interactive && !confirm(ui, "Take a backup, and apply this?").await? {
+                    ui.note(format!("Cancelled: {}.", traces.describe()));
+                    return Err(Error::silent(CANCELLED));
+                }
+                match Box::pin(trial::run(kubectl, &mut manifests, &answers, &mut traces)).await {
+                    Ok(()) => break,
+                    Err(error) => error,
+                }
+            }
+            Err(error) => error,
+        };
+        if !is_interactive || is_forbidden(&error) {
+            return Err(error.context(traces.describe()));
         }
+        // The answers so far are the defaults of the next round.
+        let hint = error.hint.as_ref().map(|hint| hint.render(&Place::default()));
+        let hint = hint.map(|hint| format!("  {hint}\n")).unwrap_or_default();
+        ui.note(format!("✗ {error}\n{hint}So far, {}.", traces.describe()));
+        ui.note("Correct the answers, or press Ctrl-C.\n");
+        request.is_retry = true;
     }
     install(kubectl, &mut manifests, cluster).await?;
     ui.print(format!(
@@ -92,19 +101,52 @@ async fn cluster_files(kubectl: &Kubectl) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
+/// Applies the answers to `manifests`. The inner error is that of the pod which reads the policy, and other answers may fix it.
 async fn ask_questions(
     arguments: &Arguments,
     cluster: &Cluster,
+    manifests: &mut Manifests,
     request: &SetupRequest,
-) -> Result<SetupAnswers> {
+) -> Result<Result<SetupAnswers>> {
+    let lost = |error: io::Error| {
+        Error::failed(format!("cannot read the answers of `quorate backup setup`: {error}"))
+    };
+    let (socket, output) = UnixStream::pair().map_err(lost)?;
+    let output = output.into_std().map_err(lost)?;
+    output.set_nonblocking(false).map_err(lost)?;
     let mut agent = process::quorate_for(&cluster.workload(&arguments.kubectl));
     agent.env(SetupRequest::VARIABLE, serde_json::json!(request).to_string());
-    agent.args(arguments.words()).stdout(Stdio::piped());
-    let child = agent.spawn().map_err(|error| cannot_run(&agent, &error))?;
-    let output = child.wait_with_output().await.map_err(|error| cannot_run(&agent, &error))?;
-    process::outcome(output.status)?;
-    serde_json::from_slice(&output.stdout)
-        .map_err(|_| Error::failed("cannot read the answers of `quorate backup setup`"))
+    agent.args(arguments.words()).stdout(OwnedFd::from(output));
+    let mut child = agent.spawn().map_err(|error| cannot_run(&agent, &error))?;
+    // It holds the child's end of the socket open.
+    drop(agent);
+    let (reader, mut writer) = socket.into_split();
+    let mut lines = BufReader::new(reader).lines();
+    let mut outcome = Err(lost(io::ErrorKind::UnexpectedEof.into()));
+    while let Some(line) = lines.next_line().await.map_err(lost)? {
+        match serde_json::from_str(&line).map_err(|_| lost(io::ErrorKind::InvalidData.into()))? {
+            SetupMessage::ReadPolicy(answers) => {
+                let mut so_far = manifests.clone();
+                so_far.apply_answers(&answers);
+                let kubectl = arguments.kubectl.in_namespace(&cluster.namespace);
+                kubectl.ui.note("Reading the store from a temporary pod.");
+                match Box::pin(trial::read_policy(&kubectl, &so_far, &answers)).await {
+                    Ok(policy) => writer.write_all(policy.as_bytes()).await.map_err(lost)?,
+                    Err(error) => {
+                        *manifests = so_far;
+                        outcome = Ok(Err(error));
+                    }
+                }
+                writer.shutdown().await.map_err(lost)?;
+            }
+            SetupMessage::Done(answers) => {
+                manifests.apply_answers(&answers);
+                outcome = Ok(Ok(answers));
+            }
+        }
+    }
+    process::outcome(child.wait().await.map_err(lost)?)?;
+    outcome
 }
 
 fn show_changes(ui: &Ui, manifests: &Manifests, cluster: &Cluster, is_verbose: bool) -> Result<()> {

@@ -22,6 +22,7 @@ const INCLUDE: &str = "QUORATE_BACKUP_INCLUDE";
 const INCLUDED_VOLUME: &str = "included-";
 
 /// Not `Debug`, because the Secret has the keys.
+#[derive(Clone)]
 pub struct Manifests {
     pub secret: Value,
     pub daemon_set: Value,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_advice::text::printable;
 use quorate_advice::{Flag, QUORATE};
 use quorate_context::{Error, Result};
-use quorate_host::installation::SetupAnswers;
+use quorate_host::installation::{PolicyStep, SetupAnswers};
 use serde_json::{Value, json};
 
 use super::manifests::{Manifests, NAME};
@@ -19,6 +19,8 @@ const TRIAL: &str = "quorate-backup-agent-setup";
 const START_WAIT: Duration = Duration::from_secs(300);
 /// Longer than a backup, its check and a drill may take.
 const LIFETIME_SECONDS: u32 = 3 * 3600;
+/// The agent's exit code if a precondition does not hold, such as enough space.
+const REFUSED: u8 = 7;
 const OWN_IMAGE: &str = "name this release's quorate-tools image with --image";
 /// Kubernetes adds a toleration for each of these `node.kubernetes.io` taints to a DaemonSet's pods that use the host's network.
 const DAEMON_SET_TOLERATIONS: [(&str, &str); 7] = [
@@ -49,21 +51,67 @@ impl Traces {
     }
 }
 
+/// Returns the JSON in which the agent describes the cluster's policy. It changes nothing in the store.
+pub async fn read_policy(
+    kubectl: &Kubectl,
+    manifests: &Manifests,
+    answers: &SetupAnswers,
+) -> Result<String> {
+    let _pod = start(kubectl, manifests).await?;
+    policy_step(kubectl, PolicyStep::Preview, answers).await
+}
+
+/// Also changes the cluster's policy, if the settings pass.
 pub async fn run(
     kubectl: &Kubectl,
     manifests: &mut Manifests,
     answers: &SetupAnswers,
     traces: &mut Traces,
 ) -> Result<()> {
-    let ui = &kubectl.ui;
+    let _pod = start(kubectl, manifests).await?;
+    policy_step(kubectl, PolicyStep::Prepare, answers).await?;
+    if let Err(error) = prove(kubectl, manifests, answers, traces).await {
+        if let Err(error) = policy_step(kubectl, PolicyStep::Undo, answers).await {
+            kubectl.ui.warn(format!("cannot restore the cluster's previous policy: {error}"));
+        }
+        return Err(error);
+    }
+    policy_step(kubectl, PolicyStep::Commit, answers).await.map(drop)
+}
+
+async fn start<'a>(kubectl: &'a Kubectl, manifests: &Manifests) -> Result<Temporary<'a>> {
     let names = vec![format!("pod/{TRIAL}"), format!("secret/{TRIAL}")];
     kubectl.delete(&names).await?;
-    let _temporary = Temporary { kubectl, names };
+    let temporary = Temporary { kubectl, names };
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": TRIAL}, "data": manifests.secret["data"]});
     kubectl.send("create", &secret).await?;
     kubectl.send("create", &pod(&manifests.daemon_set)).await?;
     wait_until_running(kubectl, manifests.image()).await?;
+    Ok(temporary)
+}
 
+async fn policy_step(
+    kubectl: &Kubectl,
+    step: PolicyStep,
+    answers: &SetupAnswers,
+) -> Result<String> {
+    let words = ["pod", "policy", &json!(step).to_string(), &answers.policy_request];
+    exec(kubectl, &words).await.map_err(|error| {
+        if error.message.contains("unrecognized subcommand") {
+            Error::failed("the image has the agent of an earlier release").hint(OWN_IMAGE)
+        } else {
+            error
+        }
+    })
+}
+
+async fn prove(
+    kubectl: &Kubectl,
+    manifests: &mut Manifests,
+    answers: &SetupAnswers,
+    traces: &mut Traces,
+) -> Result<()> {
+    let ui = &kubectl.ui;
     let mut backup = vec!["now".to_owned()];
     if !answers.included.is_empty() {
         let paths = Vec::from_iter(answers.included.iter().filter_map(|path| path.to_str()));
@@ -86,8 +134,13 @@ pub async fn run(
     let proof = if answers.verifies { " and verified" } else { ", and was read back" };
     ui.print(format!("  ✓ backup {} is stored{proof}", printable(id.as_bytes())));
     if answers.drills {
-        exec(kubectl, &["drill", id]).await?;
-        ui.print("  ✓ a test restore passed");
+        match exec(kubectl, &["drill", id]).await {
+            Ok(_) => ui.print("  ✓ a test restore passed"),
+            Err(error) if !answers.needs_drill && error.code == REFUSED => {
+                ui.print(format!("  - no test restore: {error}"));
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }
@@ -172,10 +225,12 @@ async fn exec(kubectl: &Kubectl, words: &[&str]) -> Result<String> {
     let errors = String::from_utf8_lossy(&output.stderr);
     let lines = Vec::from_iter(errors.lines().filter(|line| !line.starts_with(EXITED))).join("\n");
     let lines = lines.trim_start_matches("error: ");
-    Err(match lines.split_once("\nhint: ") {
+    let error = match lines.split_once("\nhint: ") {
         Some((what, hint)) => Error::failed(what).hint(hint),
         None => Error::failed(lines),
-    })
+    };
+    let is_refused = output.status.code() == Some(REFUSED.into());
+    Err(if is_refused { error.with_code(REFUSED) } else { error })
 }
 
 #[cfg(test)]

@@ -48,6 +48,32 @@ fn helm_lint_passes() -> Result<()> {
 }
 
 #[test]
+fn deltas_and_drills_are_on_by_default() -> Result<()> {
+    let own = "backup.env.QUORATE_BACKUP_DRILL_SCHEDULE=@daily";
+    let extra = "extraEnv[0].name=QUORATE_BACKUP_DELTA_EVERY,extraEnv[0].value=off";
+    let limit = "agentResources.limits.memory=128Mi";
+    for (values, deltas, drills) in [
+        ("replicaCount=3", "10s", &["@weekly"][..]),
+        (extra, "off", &["@weekly"]),
+        (limit, "10s", &[]),
+        (&format!("{limit},{own}"), "10s", &["@daily"]),
+    ] {
+        let text = helm(&["template", "db"], &format!("backup.store=s3://a/b,{values}"))?;
+        let objects = parse_manifests(&text)?;
+        let agent = objects.iter().find(|object| name_of(object) == "Deployment/db-backup");
+        let pod = &agent.expect("the agent")["spec"]["template"]["spec"];
+        let variables = pod["containers"][0]["env"].as_array().expect("variables");
+        let values_of = |name: &str| {
+            let named = variables.iter().filter(|variable| variable["name"] == name);
+            Vec::from_iter(named.filter_map(|variable| variable["value"].as_str()))
+        };
+        assert_eq!(values_of("QUORATE_BACKUP_DELTA_EVERY"), [deltas], "{values}");
+        assert_eq!(values_of("QUORATE_BACKUP_DRILL_SCHEDULE"), drills, "{values}");
+    }
+    Ok(())
+}
+
+#[test]
 fn wrong_values_are_rejected_by_name() {
     for (values, cause) in [
         ("replicas=5", "'replicas' not allowed"),

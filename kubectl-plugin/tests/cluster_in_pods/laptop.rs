@@ -59,14 +59,10 @@ fn set_up(laptop: &Namespace<'_>) -> Result<()> {
             ("Region", ""),
             ("key ID", "id"),
             ("Secret access key", secret),
-            ("Encrypt", ""),
-            ("Webhook", ""),
-            ("Record every change", ""),
-            ("restore", ""),
-            ("apply this", "yes"),
         ]
     };
-    let answers = [round(true, "mistyped"), round(false, "secret")].concat();
+    let rest = [("Encrypt", "none"), ("Webhook", ""), ("apply this", "yes")];
+    let answers = [&round(true, "mistyped")[..], &round(false, "secret"), &rest].concat();
     let Dialogue { screen, code, .. } =
         at_terminal(laptop, "kubectl quorate backup setup", &answers)?;
     ensure!(code == Some(0) && !screen.contains("mistyped"), "{screen}");
@@ -103,12 +99,11 @@ fn a_failed_setup_says_what_is_left_and_asks_again() -> Result<()> {
         Server::Quorate.image()
     );
     // The first round has the wrong bucket, and the second fails in its drill. The third keeps the corrected bucket.
-    let rest = |confirmation| {
-        [("key ID", ""), ("Encrypt", ""), ("Webhook", ""), ("apply this", confirmation)]
-    };
-    let again = |store| [("image", ""), ("Store", store), ("endpoint", ""), ("Region", "")];
+    let rest = |confirmation| [("Encrypt", "none"), ("Webhook", ""), ("apply this", confirmation)];
+    let key = [("key ID", "")];
+    let again = |store| [("image", ""), ("Store", store), ("endpoint", ""), ("Region", ""), key[0]];
     let answers =
-        [rest("yes"), again("s3://backups/prod"), rest("yes"), again(""), rest("no")].concat();
+        [&key[..], &again("s3://backups/prod"), &rest("yes"), &again(""), &rest("no")].concat();
     let Dialogue { screen, code, .. } = at_terminal(&laptop, &setup, &answers)?;
     ensure!(code == Some(130), "{screen}");
     let mut remaining = screen.as_str();

@@ -219,6 +219,8 @@ pub fn backup_values(node: &Node, prefix: &str) -> Value {
             "QUORATE_BACKUP_S3_ENDPOINT": node.s3_endpoint(),
             "QUORATE_BACKUP_S3_REGION": "us-east-1",
             "AWS_EC2_METADATA_DISABLED": "true",
+            // These cases rely on the state at the last full backup. Those with a store on a volume have deltas.
+            "QUORATE_BACKUP_DELTA_EVERY": "off",
         },
     })
 }

@@ -86,7 +86,8 @@ backup:
     QUORATE_BACKUP_KEEP_DAILY: 7
     QUORATE_BACKUP_KEEP_WEEKLY: 5
     QUORATE_BACKUP_KEEP_MONTHLY: 12
-    # Recommended: point-in-time recovery, and a weekly test of a restore.
+    # These are the defaults, and "off" disables either. A drill starts a server in the agent's
+    # container, so it has no default if agentResources limits memory or ephemeral storage.
     # QUORATE_BACKUP_DELTA_EVERY: 10s
     # QUORATE_BACKUP_DRILL_SCHEDULE: "@weekly"
 

@@ -215,7 +215,7 @@ impl Operator {
         let host = &self.lab.hosts[0];
         self.follow("1members");
         self.terminal.wait_for("BACKUP none here: run setup");
-        host.run("quorate backup setup --yes --store /mnt/shared/etcd --schedule @yearly")?;
+        host.run("quorate backup setup --yes --store /mnt/shared/etcd --schedule @yearly --delta-every off")?;
         let list = || host.run("quorate backup list");
         let before = list()?;
         self.lab.etcdctl(0, &["put", "/app/mode", "off"])?;

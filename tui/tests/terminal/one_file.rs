@@ -39,14 +39,8 @@ fn one_copied_file_watches_backs_up_and_recovers() -> Result<()> {
 fn set_up_backups(host: &Host) -> Result<()> {
     let report = doctor(host)?;
     ensure!(report.contains("3 of 3"), "{report}");
-    let answers = [
-        ("Store for", STORE),
-        ("Encrypt", ""),
-        ("Webhook URL", ""),
-        ("Record every", ""),
-        ("every week", ""),
-        ("Save the settings", "yes"),
-    ];
+    let answers =
+        [("Store for", STORE), ("Encrypt", ""), ("Webhook URL", ""), ("Save the settings", "yes")];
     let screen = type_in(host, "sudo quorate backup setup", &answers)?;
     host.run("systemctl restart quorate-backup-agent")?;
     let status = type_in(host, advised(&screen, "sudo quorate backup status")?, &[])?;

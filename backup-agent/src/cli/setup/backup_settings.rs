@@ -190,6 +190,7 @@ impl BackupSettings {
             .with(Flag::Yes)
             .with_value(Flag::Output, "json")
             .with(existing)
+            .with(Flag::CopiedSettings)
             .with_if(self.includes_certificates, Flag::IncludeCertificates)
             .with_if(self.removes_webhook, Flag::RemoveWebhook);
         OwnCommand {

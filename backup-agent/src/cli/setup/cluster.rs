@@ -8,6 +8,7 @@ use quorate_backup::backup::{StatusSurvey, v2_keys};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::{Client, Config, Credentials};
 use quorate_context::connection::{Connection, ConnectionFlags, Intent, Purpose, Sources};
+use quorate_host::installation::Server;
 
 use super::dialogue::Dialogue;
 use crate::cli::cluster::{self, convert};
@@ -108,6 +109,7 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     let client = client.map_err(|error| BackupError::request(error.to_string(), &error))?;
     let survey = StatusSurvey::make(&client).await?;
     dialogue.member = LocalMember::detect(&survey).await;
+    dialogue.server = survey.states.first().map_or(Server::Unknown, |state| state.server);
     let (responding, all) = (survey.states.len(), survey.members.len());
     let id = survey.states.first().map(|state| state.cluster_id.to_string()).unwrap_or_default();
     dialogue.report.line(match survey.states.iter().any(|state| state.is_proxy()) {

@@ -61,6 +61,9 @@ pub(super) fn offer(
 
 fn ask(dialogue: &Dialogue, summary: &str) -> Result<bool> {
     let ui = &dialogue.report.ui;
+    if dialogue.is_new_bucket() && dialogue.given.get(Flag::Include).is_none() {
+        return Ok(true);
+    }
     if !dialogue.is_interactive {
         return Ok(false);
     }

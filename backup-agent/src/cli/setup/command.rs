@@ -3,30 +3,32 @@
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use quorate_advice::{Call, Flag, Place, Step};
 use quorate_backup::backup::included;
+use quorate_backup::cluster_policy::SETTINGS;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::policy::is_off;
 use quorate_backup::system::spool::Spool;
 use quorate_context::{Context, Output, Ui};
+use quorate_host::installation::Server;
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
+use super::drills::Drills;
 use super::first_backup::FirstBackup;
 use super::install::install;
 use super::other_hosts::{HostFlags, OtherHosts};
-use super::policy::{self, can_decrypt};
+use super::policy_request::Preview;
 use super::report::Report;
 use super::sandbox::Access;
 use super::settings::{Settings, read_service};
 use super::{
-    aws, cluster, cluster_files, daemon_set, environment, files, notify, plan, store, systemd,
-    v2_keys,
+    aws, cluster, cluster_files, daemon_set, encryption, environment, files, notify, plan, policy,
+    store, systemd, v2_keys,
 };
 use crate::cli::flags::ServiceAccess;
-use crate::cli::run::{OPTIONAL_JOBS, RunSettings};
+use crate::cli::run::RunSettings;
 use crate::cli::service::{has_own_aws_settings, on_host};
 
 #[derive(Args, Debug)]
 struct SetupFlags {
-    /// Do not prompt. Needs --store on the first run
+    /// Do not prompt. Needs --store on the first run, and --encrypt-to for a new S3 store
     #[arg(long, short)]
     yes: bool,
     /// Check the cluster and the store, show the changes, and stop
@@ -102,11 +104,11 @@ impl SetupCommand {
         Box::pin(cluster::configure(&mut dialogue)).await?;
         let store_dirs = Box::pin(store::configure(&mut dialogue)).await?;
         flags.hosts.check_store(&store_dirs)?;
+        let store = Box::pin(policy::read(&mut dialogue)).await?;
+        encryption::configure(&mut dialogue)?;
         Box::pin(v2_keys::configure(&mut dialogue)).await?;
         cluster_files::configure(&mut dialogue, flags.include_certificates)?;
         notify::ask(&mut dialogue).await?;
-        dialogue.report.is_new_store =
-            dialogue.saved.get(Flag::Store) != dialogue.settings.get(Flag::Store);
         policy::configure(&mut dialogue)?;
 
         let run = dialogue.settings.run()?;
@@ -121,8 +123,9 @@ impl SetupCommand {
         plan::show(&dialogue, &run, notify::describe(&dialogue, webhook.as_ref()))?;
         others.show(&dialogue.report);
         plan::show_changes(&dialogue.report, &access);
-        let Dialogue { settings, report, is_interactive, .. } = &mut dialogue;
-        let options = run.options()?;
+        let request = policy::request(&dialogue)?;
+        let first = FirstBackup::of(&dialogue, run.options()?.deadline);
+        let Dialogue { report, is_interactive, .. } = &mut dialogue;
         if flags.dry_run {
             report.line("Dry run: nothing was changed.");
         } else {
@@ -132,15 +135,10 @@ impl SetupCommand {
             if let Some(webhook) = &webhook {
                 notify::test(webhook, report).await?;
             }
-            let first = FirstBackup {
-                verifies: can_decrypt(settings),
-                drills: options.rules.drills.is_some(),
-                deadline: options.deadline,
-            };
-            Box::pin(install(report, &access, first, !flags.no_enable && systemd::is_running()))
-                .await?;
+            let starts_service = !flags.no_enable && systemd::is_running();
+            Box::pin(install(report, &access, first, starts_service, (&store, &request))).await?;
             Box::pin(others.protect(report, place)).await?;
-            show_next_steps(report, settings, place);
+            show_next_steps(report, first.verifies, place);
             others.show_next_steps(report, place);
         }
         report.finish();
@@ -151,17 +149,24 @@ impl SetupCommand {
         let (mut settings, mut given) = (saved.clone(), Settings::default());
         // A script that passes an unset variable must not erase a saved setting.
         for (flag, value) in self.given.iter().filter(|(_, value)| !value.is_empty()) {
-            let turns_off = OPTIONAL_JOBS.map(Flag::name).contains(flag) && is_off(value);
-            settings.set_by_name(flag, if turns_off { "" } else { value });
-            given.set_by_name(flag, value);
+            settings.set_by_name(flag, value);
+            // Another host's settings may be stale, so they ask nothing of the policy.
+            if !(self.flags.hosts.copied_settings && SETTINGS.map(Flag::name).contains(flag)) {
+                given.set_by_name(flag, value);
+            }
         }
+        settings.unset_what_is_off();
         Ok(Dialogue {
             settings,
+            installed: saved.clone(),
+            policy: Preview::default(),
             saved,
             given,
             is_interactive: !self.flags.yes && ui.is_interactive(),
             is_dry_run: self.flags.dry_run,
             member: None,
+            server: Server::Unknown,
+            drills: Drills::default(),
             has_v2_keys: false,
             s3: ServiceAccess::default(),
             removes_webhook: self.flags.hosts.remove_webhook,
@@ -173,7 +178,7 @@ impl SetupCommand {
     }
 }
 
-fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
+fn show_next_steps(report: &Report, can_decrypt: bool, place: &Place) {
     report.line(match report.is_service_started {
         true => {
             let status = Call::new(["backup", "status"]).as_root();
@@ -186,7 +191,7 @@ fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
             format!("\nBackups are not scheduled until you run:\n  {start}")
         }
     });
-    if !can_decrypt(settings) {
+    if !can_decrypt {
         let verify =
             Call::new(["backup", "verify", "latest"]).with_value(Flag::IdentityFile, "FILE");
         report.line(format!("To test your private key: {}", verify.as_root().line(place)));

@@ -1,23 +1,31 @@
 //! Asks `setup`'s questions for `kubectl quorate backup setup`, which applies the answers to the agent's DaemonSet.
 //!
-//! The store is not checked here, because only a pod shows what the cluster can reach.
+//! Only a pod shows what the cluster can reach, so the plugin reads the store's policy in one. Standard output is a socket to
+//! the plugin, which gets each message as a line of JSON.
 
-use std::path::Path;
+use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 
+use quorate_advice::text::printable;
 use quorate_advice::{Flag, variable_of};
 use quorate_backup::backup::included;
+use quorate_backup::cluster_policy::SETTINGS;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::StoreList;
 use quorate_backup::system::secret::read_text;
 use quorate_host::installation::syntax::parse_environment_file;
-use quorate_host::installation::{SetupAnswers, SetupRequest};
+use quorate_host::installation::{SetupAnswers, SetupMessage, SetupRequest};
+use quorate_input::split_list;
 
 use super::dialogue::Dialogue;
-use super::policy::can_decrypt;
+use super::drills::Drills;
+use super::policy_request::Preview;
 use super::s3_access::CA_FILE;
 use super::settings::{self, Settings, TEMPLATE};
 use super::store::STORE_FLAGS;
-use super::{aws, cluster_files, notify, plan, policy, store};
+use super::{aws, cluster_files, encryption, notify, plan, policy, store};
 use crate::cli::flags::StoreFlags;
 
 /// Where the pod mounts the Secret.
@@ -53,7 +61,7 @@ pub(super) fn saved_settings(request: &SetupRequest) -> Settings {
     Settings::of_variables(&variables)
 }
 
-/// Shows the plan on standard error, and prints the answers as JSON.
+/// Shows the plan on standard error, and sends the answers.
 pub(super) async fn ask(
     mut dialogue: Dialogue,
     request: &SetupRequest,
@@ -64,24 +72,23 @@ pub(super) async fn ask(
     if request.is_retry {
         reopen_store_questions(&mut dialogue)?;
     }
+    dialogue.installed = Settings::of_variables(&request.installed);
     while let Err(error) = Box::pin(ask_store(&mut dialogue)).await {
         dialogue.retry(error, &[Flag::Store])?;
     }
+    policy::add_defaults(&mut dialogue);
+    let Some(preview) = read_policy(&dialogue, request)? else { return Ok(()) };
+    policy::follow(&mut dialogue, preview)?;
     // The saved private key is in the pod, so it cannot be read here.
     let saved_identity = take_if_saved(&mut dialogue, Flag::IdentityFile);
-    store::ask_encryption(&mut dialogue)?;
-    let keys = dialogue.settings.parse::<StoreFlags>()?.keys()?;
+    encryption::configure(&mut dialogue)?;
+    let keys = encryption::keys(&dialogue)?;
     if let Some(path) = &saved_identity {
         dialogue.settings.set(Flag::IdentityFile, path);
     }
     cluster_files::offer(&mut dialogue, request.cluster_files.clone(), includes_certificates)?;
     notify::ask(&mut dialogue).await?;
     policy::configure(&mut dialogue)?;
-    if dialogue.settings.get(Flag::DrillSchedule).is_some()
-        && dialogue.settings.get(Flag::ServerBinary).is_none()
-    {
-        dialogue.settings.set(Flag::ServerBinary, "quorate-server");
-    }
 
     let mut readable = dialogue.settings.clone();
     if saved_identity.is_some() {
@@ -90,23 +97,47 @@ pub(super) async fn ask(
     let run = readable.run()?;
     included::check_options(&run.backup.include, &keys)?;
     let mut alerts = notify::describe(&dialogue, None);
-    for flag in [Flag::NotifyUrlFile, Flag::HeartbeatUrlFile] {
-        let is_removed = flag == Flag::NotifyUrlFile && dialogue.removes_webhook;
-        if let (None, Some(path)) = (dialogue.settings.get(flag), dialogue.saved.get(flag))
-            && !is_removed
-        {
-            dialogue.settings.set(flag, path);
-            if flag == Flag::NotifyUrlFile {
-                "to the saved webhook".clone_into(&mut alerts);
-            }
-        }
+    let keeps_webhook = dialogue.settings.get(Flag::NotifyUrlFile).is_none()
+        && dialogue.saved.get(Flag::NotifyUrlFile).is_some()
+        && !dialogue.removes_webhook;
+    if keeps_webhook {
+        "to the saved webhook".clone_into(&mut alerts);
     }
     plan::show(&dialogue, &run, alerts)?;
-    dialogue
-        .report
-        .ui
-        .json(&SetupAnswers { included: run.backup.include, ..answers(&dialogue, request)? });
-    Ok(())
+    send(&SetupMessage::Done(answers(&dialogue, request)?)).map(drop).map_err(lost_plugin)
+}
+
+/// `None` if the pod has failed, which the plugin reports. A dry run starts none, and takes the settings for the policy.
+fn read_policy(dialogue: &Dialogue, request: &SetupRequest) -> Result<Option<Preview>> {
+    if dialogue.is_dry_run {
+        dialogue.report.line("A dry run does not read the cluster's policy from the store.");
+        return Ok(Some(Preview {
+            is_new: dialogue.is_new_store(),
+            current: policy::request(dialogue)?.previous,
+            wanted: dialogue.settings.policy()?,
+            ..Preview::default()
+        }));
+    }
+    let mut plugin =
+        send(&SetupMessage::ReadPolicy(answers(dialogue, request)?)).map_err(lost_plugin)?;
+    let mut response = String::new();
+    plugin.read_to_string(&mut response).map_err(lost_plugin)?;
+    if response.is_empty() {
+        return Ok(None);
+    }
+    serde_json::from_str(&response).map(Some).map_err(|error| lost_plugin(error.into()))
+}
+
+fn send(message: &SetupMessage) -> io::Result<UnixStream> {
+    let mut plugin = UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?);
+    plugin.write_all(format!("{}\n", serde_json::json!(message)).as_bytes())?;
+    Ok(plugin)
+}
+
+fn lost_plugin(error: io::Error) -> BackupError {
+    let what =
+        format!("cannot talk to kubectl quorate: {}", printable(error.to_string().as_bytes()));
+    BackupError::configuration(what, "Use the tools and the image of one release.")
 }
 
 /// As on a host, a failed check asks again for the store's flags. Their defaults are the last answers, not the flags.
@@ -164,14 +195,32 @@ fn in_pod(key: &str) -> String {
 fn answers(dialogue: &Dialogue, request: &SetupRequest) -> Result<SetupAnswers> {
     let Dialogue { saved, given, .. } = dialogue;
     let mut settings = dialogue.settings.clone();
+    for flag in [Flag::NotifyUrlFile, Flag::HeartbeatUrlFile] {
+        let is_removed = flag == Flag::NotifyUrlFile && dialogue.removes_webhook;
+        if let (None, Some(path)) = (settings.get(flag), saved.get(flag))
+            && !is_removed
+        {
+            settings.set(flag, path);
+        }
+    }
+    let included = split_list(settings.get(Flag::Include).unwrap_or_default());
     let mut answers = SetupAnswers {
-        verifies: can_decrypt(&settings),
-        drills: settings.get(Flag::DrillSchedule).is_some(),
+        included: included.map(PathBuf::from).collect(),
+        verifies: encryption::can_decrypt(dialogue),
+        drills: matches!(dialogue.drills, Drills::Here { .. }),
+        needs_drill: matches!(dialogue.drills, Drills::Here { is_required: true, .. }),
         is_dry_run: dialogue.is_dry_run,
-        is_interactive: dialogue.is_interactive,
         is_verbose: dialogue.report.is_verbose,
+        policy_request: serde_json::json!(policy::request(dialogue)?).to_string(),
         ..SetupAnswers::default()
     };
+    // Whoever applies the manifest changes the policy only with the values that it has.
+    for flag in SETTINGS {
+        let off = given.get(flag).or(saved.get(flag)).filter(|it| settings::turns_off(flag, it));
+        if let (None, Some(off)) = (settings.get(flag), off) {
+            settings.set(flag, off);
+        }
+    }
     for (flag, key) in SECRET_FILES {
         let is_in_pod = |path: &str| {
             given.get(flag).is_none() && (path == in_pod(key) || saved.get(flag) == Some(path))

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use quorate_advice::{Flag, Place};
 use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::policy::is_off;
-use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore};
+use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore, StoreList};
 use quorate_backup::system::spool::Spool;
 use quorate_context::Ui;
 use quorate_context::connection::Connection;
 use quorate_files::durable::write_atomic;
+use quorate_host::installation::Server;
 
+use super::drills::Drills;
+use super::policy_request::Preview;
 use super::report::Report;
 use super::s3_access::Question;
 use super::settings::Settings;
@@ -22,12 +24,20 @@ pub(super) struct Dialogue {
     pub settings: Settings,
     /// The service's settings before this run.
     pub saved: Settings,
+    /// The same, without the answers of a DaemonSet's failed trial.
+    pub installed: Settings,
     /// The settings given as flags or variables. `setup` prompts for one of these only if its value turns out to be wrong.
+    /// Answers that change the cluster's policy are added.
     pub given: Settings,
+    /// Read once the store is known.
+    pub policy: Preview,
     pub is_interactive: bool,
     pub is_dry_run: bool,
     /// The cluster's member on this host.
     pub member: Option<LocalMember>,
+    /// What the cluster runs.
+    pub server: Server,
+    pub drills: Drills,
     pub has_v2_keys: bool,
     pub s3: ServiceAccess,
     pub removes_webhook: bool,
@@ -42,6 +52,22 @@ pub(super) struct Dialogue {
 impl Dialogue {
     pub fn may_ask(&self, flag: Flag) -> bool {
         self.is_interactive && self.given.get(flag).is_none()
+    }
+
+    /// Whether this host has used another store until now, or none.
+    pub fn is_new_store(&self) -> bool {
+        let places = |settings: &Settings| {
+            let stores = settings.get(Flag::Store)?.parse::<StoreList>().ok()?;
+            Some(Vec::from_iter(stores.0.into_iter().map(|store| store.location)))
+        };
+        let used = places(&self.installed).unwrap_or_default();
+        places(&self.settings).unwrap_or_default().iter().all(|place| !used.contains(place))
+    }
+
+    /// Whether these are the cluster's first backups to S3.
+    pub fn is_new_bucket(&self) -> bool {
+        let buckets = self.settings.parse::<StoreFlags>().and_then(|flags| flags.buckets());
+        self.policy.is_new && self.is_new_store() && buckets.is_ok_and(|it| !it.is_empty())
     }
 
     /// Asks for a setting, with its current value as the default, or else `fallback`. The answer `none` unsets the setting.
@@ -64,13 +90,12 @@ impl Dialogue {
         Ok(())
     }
 
-    /// Asks whether to turn on what `flag` enables. With yes, it keeps its value or gets `value`.
+    /// Asks whether to turn on what `flag` enables, unless the cluster has decided that.
     pub fn offer(&mut self, flag: Flag, question: &str, value: &str) -> Result<()> {
-        if self.may_ask(flag) {
-            let value =
-                self.settings.get(flag).filter(|it| !is_off(it)).unwrap_or(value).to_owned();
+        if self.may_ask(flag) && self.policy.wanted.get(flag).is_none() {
             let is_wanted = ask_yes_or_no(&self.report.ui, question, Some("yes"))?;
-            self.settings.set(flag, if is_wanted { &value } else { "" });
+            self.settings.set(flag, if is_wanted { value } else { "" });
+            self.given.set(flag, if is_wanted { value } else { "off" });
         }
         Ok(())
     }

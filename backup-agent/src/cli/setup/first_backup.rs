@@ -18,11 +18,15 @@ use quorate_net::ServiceManager;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::systemd;
+use super::dialogue::Dialogue;
+use super::drills::Drills;
+use super::{encryption, systemd};
 use crate::cli::service::{CREDENTIALS_DIR, OLD_CREDENTIALS_DIR};
 
 const REQUEST_FILE: &str = "/run/quorate-backup-agent.setup";
 const OUTCOME_FILE: &str = "/run/quorate-backup-agent/setup.json";
+/// The exit code of [`BackupError::Refused`].
+const REFUSED: i32 = 7;
 const POLL: Duration = Duration::from_millis(200);
 /// After a failure, the service waits this long for `setup` to stop it.
 const STOP_WAIT: Duration = Duration::from_secs(30);
@@ -31,12 +35,52 @@ const STOP_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct FirstBackup {
     pub verifies: bool,
     pub drills: bool,
+    /// A drill that cannot run on this host is no failure.
+    #[serde(default)]
+    may_skip_drill: bool,
     /// For each step.
     pub deadline: Duration,
 }
 
-/// The backup's ID.
-type Outcome = Result<String, Failure>;
+pub(super) struct Taken {
+    pub id: String,
+    /// Why no drill could run.
+    pub no_drill: Option<String>,
+}
+
+/// The service may be of release 0.4.0, which has only the first two.
+#[derive(Serialize, Deserialize)]
+enum Outcome {
+    /// With the backup's ID.
+    Ok(String),
+    Err(Failure),
+    WithoutDrill {
+        id: String,
+        reason: String,
+    },
+}
+
+impl Outcome {
+    fn into_result(self) -> Result<Taken> {
+        match self {
+            Self::Ok(id) => Ok(Taken { id, no_drill: None }),
+            Self::WithoutDrill { id, reason } => Ok(Taken { id, no_drill: Some(reason) }),
+            Self::Err(failure) => Err(rejected(failure)),
+        }
+    }
+}
+
+struct CommandFailure {
+    text: String,
+    /// The error, if a precondition does not hold.
+    refusal: Option<String>,
+}
+
+impl From<String> for CommandFailure {
+    fn from(text: String) -> Self {
+        Self { text, refusal: None }
+    }
+}
 
 /// With what the failed command printed.
 #[derive(Serialize, Deserialize)]
@@ -53,8 +97,17 @@ enum Environment {
 }
 
 impl FirstBackup {
-    /// Enables and restarts the service, and returns the ID of its backup.
-    pub async fn take_in_service(self) -> Result<String> {
+    pub fn of(dialogue: &Dialogue, deadline: Duration) -> Self {
+        Self {
+            verifies: encryption::can_decrypt(dialogue),
+            drills: matches!(dialogue.drills, Drills::Here { .. }),
+            may_skip_drill: matches!(dialogue.drills, Drills::Here { is_required: false, .. }),
+            deadline,
+        }
+    }
+
+    /// Enables and restarts the service, and waits for its backup.
+    pub async fn take_in_service(self) -> Result<Taken> {
         let request = Path::new(REQUEST_FILE);
         remove(Path::new(OUTCOME_FILE))?;
         write_json(REQUEST_FILE, &self)?;
@@ -67,7 +120,7 @@ impl FirstBackup {
         loop {
             let has_moved_on = systemd::status_of(&pid).is_some();
             match read_json::<Outcome>(OUTCOME_FILE) {
-                Some(outcome) => return outcome.map_err(rejected),
+                Some(outcome) => return outcome.into_result(),
                 // The unit runs an earlier release, which ignores the request.
                 None if has_moved_on => return self.take_here().await,
                 None => systemd::require_running(&pid)?,
@@ -77,21 +130,33 @@ impl FirstBackup {
     }
 
     /// For a service that is not started, or keeps running.
-    pub async fn take_here(self) -> Result<String> {
-        self.take(Environment::Cleared).await.map_err(rejected)
+    pub async fn take_here(self) -> Result<Taken> {
+        self.take(Environment::Cleared).await.into_result()
     }
 
     async fn take(self, environment: Environment) -> Outcome {
-        let manifest =
-            run_agent(&["backup", "now"], environment, self).await.map_err(Failure::Backup)?;
+        let id = match self.back_up(environment).await {
+            Ok(id) => id,
+            Err(failure) => return Outcome::Err(Failure::Backup(failure.text)),
+        };
+        if !self.drills {
+            return Outcome::Ok(id);
+        }
+        let drilled = run_agent(&["backup", "drill", &id], environment, self).await;
+        match drilled {
+            Ok(_) => Outcome::Ok(id),
+            Err(CommandFailure { refusal: Some(reason), .. }) if self.may_skip_drill => {
+                Outcome::WithoutDrill { id, reason }
+            }
+            Err(failure) => Outcome::Err(Failure::Drill(failure.text)),
+        }
+    }
+
+    async fn back_up(self, environment: Environment) -> Result<String, CommandFailure> {
+        let manifest = run_agent(&["backup", "now"], environment, self).await?;
         let id = manifest["id"].as_str().unwrap_or("latest");
         if self.verifies {
-            run_agent(&["backup", "verify", id], environment, self)
-                .await
-                .map_err(Failure::Backup)?;
-        }
-        if self.drills {
-            run_agent(&["backup", "drill", id], environment, self).await.map_err(Failure::Drill)?;
+            run_agent(&["backup", "verify", id], environment, self).await?;
         }
         Ok(id.to_owned())
     }
@@ -111,8 +176,10 @@ pub async fn take_first_backup_if_requested(manager: &ServiceManager) {
         tracing::error!(%error, "cannot report the first backup to setup");
     }
     match outcome {
-        Ok(id) => tracing::info!(id, "the first backup is stored"),
-        Err(Failure::Backup(error) | Failure::Drill(error)) => {
+        Outcome::Ok(id) | Outcome::WithoutDrill { id, .. } => {
+            tracing::info!(id, "the first backup is stored");
+        }
+        Outcome::Err(Failure::Backup(error) | Failure::Drill(error)) => {
             tracing::error!("{error}");
             tokio::time::sleep(STOP_WAIT).await;
         }
@@ -123,7 +190,7 @@ async fn run_agent(
     arguments: &[&str],
     environment: Environment,
     FirstBackup { deadline, .. }: FirstBackup,
-) -> Result<serde_json::Value, String> {
+) -> Result<serde_json::Value, CommandFailure> {
     let mut command = tokio::process::Command::from(own_command());
     let format = [(Flag::Output, "json"), (Flag::LogLevel, "error"), (Flag::LogFormat, "text")];
     command.args(arguments).args(format.map(|(flag, value)| format!("{flag}={value}")));
@@ -142,11 +209,14 @@ async fn run_agent(
     let json = serde_json::from_slice(&output.stdout).ok().filter(|_| output.status.success());
     json.ok_or_else(|| {
         let printed = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "\n  ");
-        format!(
+        let text = format!(
             "`{}` failed with the new settings ({}):\n  {printed}",
             arguments.join(" "),
             output.status
-        )
+        );
+        let error = printed.lines().find_map(|line| line.trim().strip_prefix("error: "));
+        let refusal = error.filter(|_| output.status.code() == Some(REFUSED));
+        CommandFailure { refusal: refusal.map(str::to_owned), text }
     })
 }
 

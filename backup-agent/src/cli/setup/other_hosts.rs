@@ -6,6 +6,7 @@ use clap::Args;
 use quorate_advice::{Call, Flag, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
+use quorate_backup::format::encryption::NO_ENCRYPTION;
 use quorate_control::ssh::operator_name;
 use quorate_recovery::{MemberHost, list};
 
@@ -29,6 +30,9 @@ pub(super) struct HostFlags {
     /// Set by `setup` on another host, where the operator has removed the webhook
     #[arg(long, hide = true)]
     pub remove_webhook: bool,
+    /// Set by a command on another host, whose settings the variables have
+    #[arg(long, hide = true)]
+    pub copied_settings: bool,
 }
 
 pub(super) struct OtherHosts {
@@ -42,6 +46,8 @@ pub(super) struct OtherHosts {
     /// The operator's choice for all hosts. Otherwise each finds its own.
     server_binary: Option<String>,
     removes_webhook: bool,
+    /// The operator has chosen plaintext, so the other hosts give up their keys too.
+    is_plaintext: bool,
 }
 
 impl HostFlags {
@@ -86,6 +92,7 @@ impl OtherHosts {
             new_directory: directories.iter().find(|path| backups_in(path).is_empty()).cloned(),
             server_binary: dialogue.given.get(Flag::ServerBinary).map(str::to_owned),
             removes_webhook: dialogue.removes_webhook,
+            is_plaintext: dialogue.given.get(Flag::EncryptTo) == Some(NO_ENCRYPTION),
         })
     }
 
@@ -116,6 +123,9 @@ impl OtherHosts {
             BackupError::refused("the saved settings have no store", "Run setup again.")
         })?;
         settings.removes_webhook = self.removes_webhook;
+        if self.is_plaintext {
+            settings.variables.insert(Flag::EncryptTo.variable(), NO_ENCRYPTION.to_owned());
+        }
         if let Some(binary) = &self.server_binary {
             settings.variables.insert(Flag::ServerBinary.variable(), binary.clone());
         }

@@ -27,9 +27,10 @@ pub(super) fn show(dialogue: &Dialogue, run: &RunSettings, alerts: String) -> Re
     report.item("Proxy", environment::proxy().filter(|_| dialogue.place.workload().is_none()));
     report.item("Encryption", [encryption(run, &buckets)?]);
     report.item("Lock", distinct(&|options| lock(options.lock)));
-    for (label, text) in policy::describe(&dialogue.settings, &run.options()?)? {
+    for (label, text) in policy::describe(dialogue, &run.options()?)? {
         report.item(label, [text]);
     }
+    report.item("Policy", policy::describe_changes(dialogue)?);
     report.item("Alerts", [alerts]);
     let includes = Some(&run.backup.include).filter(|paths| !paths.is_empty());
     report.item("Includes", includes.map(|paths| print::summarize_paths(paths)));

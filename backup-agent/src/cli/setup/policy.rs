@@ -1,23 +1,23 @@
-//! What the service does and when: the offers of point-in-time recovery and drills, and the summary of the result.
+//! What the service does and when. The cluster's policy decides that, and flags and answers change the policy.
 
-use std::path::{Path, PathBuf};
-
+use clap::{Args, Command};
 use jiff::Timestamp;
 use quorate_advice::Flag;
+use quorate_advice::text::{is_printable, printable};
+use quorate_backup::cluster_policy::{PolicySettings, SETTINGS};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::Schedule;
-use quorate_backup::restore::drill::SERVERS;
 use quorate_backup::system::local_time_zone;
-use quorate_host::installation::{detect, is_same_file};
 
 use super::dialogue::Dialogue;
-use super::settings::Settings;
-use super::{sandbox, systemd};
-use crate::cli::service::on_host;
+use super::drills::{self, Drills};
+use super::policy_request::{PolicyRequest, PolicyStore, Preview};
+use super::settings::{Settings, turns_off};
+use crate::cli::print;
+use crate::cli::run::RunSettings;
 use crate::daemon::DaemonOptions;
 
-/// The PATH that systemd gives a service.
-const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
+const DELTA_EVERY: &str = "10s";
 /// The flags that make the service delete backups.
 const RETENTION_RULES: [Flag; 6] = [
     Flag::KeepLast,
@@ -42,119 +42,159 @@ fn zone(settings: &Settings) -> &str {
     quorate_input::tidy(settings.get(Flag::TimeZone).unwrap_or("UTC")).value
 }
 
-pub(super) fn can_decrypt(settings: &Settings) -> bool {
-    settings.get(Flag::EncryptTo).is_none() || settings.get(Flag::IdentityFile).is_some()
+/// A host that already has settings keeps them. The policy of a cluster that has one still wins.
+pub(super) fn add_defaults(dialogue: &mut Dialogue) {
+    for (flag, value) in [(Flag::DeltaEvery, DELTA_EVERY), (Flag::DrillSchedule, drills::WEEKLY)] {
+        let is_set = [&dialogue.given, &dialogue.saved, &dialogue.settings]
+            .iter()
+            .any(|settings| settings.get(flag).is_some());
+        if dialogue.installed.get(Flag::Store).is_none() && !is_set {
+            dialogue.settings.set(flag, value);
+        }
+    }
+}
+
+/// Reads the policy on a host, and follows it.
+pub(super) async fn read(dialogue: &mut Dialogue) -> Result<PolicyStore> {
+    add_defaults(dialogue);
+    let store = PolicyStore {
+        store: dialogue.open_store(&dialogue.settings).await?,
+        cluster_id: dialogue.report.cluster_id.clone(),
+        place: dialogue.place.clone(),
+    };
+    let preview = store.preview(&request(dialogue)?).await?;
+    follow(dialogue, preview)?;
+    Ok(store)
+}
+
+/// What the flags and the answers so far ask of the cluster's policy.
+pub(super) fn request(dialogue: &Dialogue) -> Result<PolicyRequest> {
+    let mut requested = dialogue.given.clone();
+    let mut kept = dialogue.settings.clone();
+    for flag in SETTINGS.into_iter().filter(|flag| requested.get(*flag).is_some()) {
+        kept.set(flag, "");
+    }
+    // A store's URL may have keep rules.
+    let store = kept.get(Flag::Store).unwrap_or_default().to_owned();
+    if requested.get(Flag::Store).is_some() || dialogue.installed.get(Flag::Store) != Some(&store) {
+        requested.set(Flag::Store, store);
+        kept.set(Flag::Store, "");
+    }
+    let requested = requested.policy()?;
+    let mut replaced = PolicySettings::default();
+    for flag in SETTINGS.into_iter().filter(|flag| requested.get(*flag).is_some()) {
+        if let Some(old) = dialogue.policy.value(flag)
+            && !old.is_empty()
+            && requested.get(flag) != Some(&old)
+        {
+            // An invalid value is not worth restoring.
+            _ = replaced.set(flag, &old);
+        }
+    }
+    // An agent does not start with invalid settings, so it has not declared them.
+    let previous = dialogue.installed.policy().ok().filter(|_| !dialogue.is_new_store());
+    Ok(PolicyRequest {
+        requested,
+        kept: kept.policy()?,
+        previous: previous.unwrap_or_default(),
+        replaced,
+        is_first: dialogue.policy.is_new,
+    })
+}
+
+/// Takes the policy's values for all settings that are not requested, except for the keys.
+pub(super) fn follow(dialogue: &mut Dialogue, policy: Preview) -> Result<()> {
+    let own = dialogue.settings.policy()?;
+    let defaults = defaults()?;
+    let mut is_adopted = false;
+    for flag in SETTINGS {
+        if flag == Flag::EncryptTo || dialogue.given.get(flag).is_some() {
+            continue;
+        }
+        let wanted = policy.wanted.get(flag).filter(|value| !turns_off(flag, value));
+        if wanted.or(defaults.get(flag)) == own.get(flag).or(defaults.get(flag)) {
+            continue;
+        }
+        let value = wanted.unwrap_or_default();
+        if !value.chars().all(is_printable) {
+            return Err(BackupError::refused(
+                format!("the cluster's policy has {flag} \"{}\"", printable(value.as_bytes())),
+                format!(
+                    "Somebody else may be able to write to the store. Pass {flag} to replace the value."
+                ),
+            ));
+        }
+        dialogue.settings.set(flag, value);
+        is_adopted = true;
+    }
+    if is_adopted {
+        dialogue.report.line("Using the cluster's policy, from the store.");
+    }
+    dialogue.report.is_new_store = dialogue.is_new_store();
+    dialogue.policy = policy;
+    Ok(())
+}
+
+/// The values that the flags have if they are not set.
+fn defaults() -> Result<PolicySettings> {
+    let command = RunSettings::augment_args(Command::new("run"));
+    PolicySettings::of(
+        command
+            .get_arguments()
+            .filter_map(|arg| Some((arg.get_long()?, arg.get_default_values().first()?.to_str()?))),
+    )
+}
+
+/// The plan's lines about what the request does to the cluster's other hosts, and to its backups.
+pub(super) fn describe_changes(dialogue: &Dialogue) -> Result<Vec<String>> {
+    let policy = &dialogue.policy;
+    let requested = request(dialogue)?.requested;
+    let defaults = defaults()?;
+    let mut lines = Vec::new();
+    for flag in SETTINGS.into_iter().filter(|_| !policy.is_new) {
+        let Some(new) = requested.get(flag) else { continue };
+        let old = policy.value(flag).or(defaults.get(flag).map(str::to_owned));
+        if old.as_deref().map_or_else(|| turns_off(flag, new), |old| old == new) {
+            continue;
+        }
+        lines.push(match flag {
+            Flag::EncryptTo if turns_off(flag, new) => {
+                "stop encrypting, which every host must be told".to_owned()
+            }
+            Flag::EncryptTo => "encrypt to a new key, which every host must get".to_owned(),
+            _ => {
+                let old = printable(old.as_deref().unwrap_or("off").as_bytes());
+                format!("change {flag} from {old} to {new}, for every host")
+            }
+        });
+    }
+    let counts = [(policy.n_expiring_backups, "backup"), (policy.n_expiring_deltas, "delta")];
+    for (count, what) in counts.into_iter().filter(|(count, _)| *count > 0) {
+        let plural = if count == 1 { "" } else { "s" };
+        lines.push(format!("DELETE {count} {what}{plural} that the current rules keep"));
+    }
+    if let Some(until) = policy.keep_before {
+        lines.push(format!(
+            "keep all backups up to {}, until you pass a --keep flag: their rules are unknown",
+            print::time(until)
+        ));
+    }
+    Ok(lines)
 }
 
 pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     let question = "Record every change, for point-in-time recovery?";
-    dialogue.offer(Flag::DeltaEvery, question, "10s")?;
-    let question = match dialogue.settings.get(Flag::DrillSchedule) {
-        Some(_) => "Keep testing restores?",
-        None => "Test a restore every week?",
-    };
-    dialogue.offer(Flag::DrillSchedule, question, "@weekly")?;
-    if dialogue.settings.get(Flag::DrillSchedule).is_none() {
-        return Ok(());
-    }
-    let prepared = match dialogue.place.workload() {
-        // The image has a server.
-        Some(_) => require_private_key(&dialogue.settings),
-        None => prepare_drills(&mut dialogue.settings),
-    };
-    match prepared {
-        // Backups are more urgent than drills, and the operator has typed the answers for them.
-        Err(error) if dialogue.may_ask(Flag::DrillSchedule) => {
-            dialogue.settings.set(Flag::DrillSchedule, "");
-            dialogue.report.warn(format!(
-                "{error}, so they stay off.\n  {}",
-                error.hint().unwrap_or_default().render(&dialogue.place)
-            ));
-            Ok(())
-        }
-        result => result,
-    }
-}
-
-fn require_private_key(settings: &Settings) -> Result<()> {
-    if !can_decrypt(settings) {
-        return Err(BackupError::refused(
-            "drills need the private key of the backups",
-            "Run setup again with --identity-file FILE. To keep the key elsewhere, pass --drill-schedule off.",
-        ));
-    }
+    dialogue.offer(Flag::DeltaEvery, question, DELTA_EVERY)?;
+    dialogue.drills = drills::configure(dialogue)?;
     Ok(())
-}
-
-fn prepare_drills(settings: &mut Settings) -> Result<()> {
-    require_private_key(settings)?;
-    let own_path = std::env::var("PATH").unwrap_or_default();
-    let current_dir = std::env::current_dir().unwrap_or_default();
-    let is_usable =
-        |file: &PathBuf| file.is_file() && (sandbox::can_read(file) || !systemd::is_running());
-    let find = |name: &str, path: &str| {
-        which::which_in_all(name, Some(path), &current_dir).ok()?.find(is_usable)
-    };
-    let server = match settings.get(Flag::ServerBinary) {
-        Some(name) => {
-            find(name, &format!("{own_path}:{SERVICE_PATH}")).ok_or_else(|| {
-                BackupError::refused(
-                    format!("drills need {name}, which the service cannot run"),
-                    "Install it in /usr/local/bin with mode 755, and pass that path as --server-binary.",
-                )
-            })?
-        }
-        None if let Some(default) = SERVERS.iter().find_map(|name| find(name, SERVICE_PATH)) => {
-            // A drill should show that the member's own server starts from the backup. The tarball installs a second one.
-            let installed = SERVERS.iter().filter_map(|name| find(name, SERVICE_PATH));
-            let mut others = installed.filter(|file| *file != default);
-            let Some(own) = others.find(|file| is_running_server(file)) else { return Ok(()) };
-            own
-        }
-        None => {
-            let on_own_path = SERVERS.iter().find_map(|name| find(name, &own_path));
-            let running = running_server();
-            let installed =
-                running.as_ref().and_then(|link| link.read_link().ok()).filter(is_usable);
-            installed.or(on_own_path).ok_or_else(|| no_server(running.as_deref()))?
-        }
-    };
-    settings.set_path(Flag::ServerBinary, Some(&server));
-    Ok(())
-}
-
-fn is_running_server(file: &Path) -> bool {
-    running_server().is_some_and(|link| is_same_file(file, &link))
-}
-
-/// The kernel's link to the binary of this host's member. It also leads into a container.
-fn running_server() -> Option<PathBuf> {
-    let pids = detect().installations.into_iter().filter_map(|member| member.pid);
-    let mut links = pids.map(|pid| on_host(&format!("/proc/{pid}/exe")));
-    links.find(|link| {
-        link.read_link().is_ok_and(|file| SERVERS.iter().any(|name| file.ends_with(name)))
-    })
-}
-
-fn no_server(running: Option<&Path>) -> BackupError {
-    let hint = match running {
-        Some(link) => format!(
-            "Copy the member's, then run setup again: sudo install {} /usr/local/bin/etcd",
-            link.display()
-        ),
-        None => {
-            "Install the quorate-server package, or etcd in /usr/local/bin. Then run setup again."
-                .to_owned()
-        }
-    };
-    BackupError::refused("drills need a server binary on this host", hint)
 }
 
 /// The lines of the plan, each with its label.
 pub(super) fn describe(
-    settings: &Settings,
+    dialogue: &Dialogue,
     options: &DaemonOptions,
 ) -> Result<[(&'static str, String); 4]> {
+    let settings = &dialogue.settings;
     let rules = RETENTION_RULES.iter().filter_map(|rule| {
         let value = settings.get(*rule).filter(|count| *count != "0")?;
         Some(format!("{} {value}", rule.name().trim_start_matches("keep-")))
@@ -175,13 +215,19 @@ pub(super) fn describe(
         }
         expression => format!("{expression} ({})", zone(settings)),
     };
-    let drills = match &options.rules.drills {
-        Some(schedule) => format!(
+    let drills = match (&options.rules.drills, &dialogue.drills) {
+        (Some(schedule), Drills::Here { server, .. }) => format!(
             "{}, with {}; each waits for the next backup",
             in_words(schedule),
-            options.server_binary.display()
+            server.display()
         ),
-        None => "off (to test restores, pass --drill-schedule @weekly)".to_owned(),
+        (Some(schedule), Drills::Elsewhere(reason)) => format!(
+            "{}, but not here: {reason}\n{:11}{}",
+            in_words(schedule),
+            "",
+            reason.hint().unwrap_or_default().render(&dialogue.place)
+        ),
+        _ => "off (to test restores, pass --drill-schedule @weekly)".to_owned(),
     };
     let next = options.rules.schedule.next_delayed(Timestamp::now(), options.jitter)?;
     let next = next.to_zoned(local_time_zone()).strftime("%Y-%m-%d %H:%M %Z");

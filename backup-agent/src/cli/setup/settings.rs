@@ -5,8 +5,10 @@ use std::path::Path;
 
 use clap::{Args, Command};
 use quorate_advice::{Flag, variable_of};
-use quorate_backup::cluster_policy::PolicySettings;
+use quorate_backup::cluster_policy::{PolicySettings, SETTINGS};
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::format::encryption::NO_ENCRYPTION;
+use quorate_backup::policy::is_off;
 use quorate_context::connection::ConnectionFlags;
 use quorate_host::installation::ServiceSettings;
 use quorate_host::installation::syntax::parse_environment_file;
@@ -26,6 +28,17 @@ pub(super) fn flags() -> Vec<String> {
     // Of the global flags, only those of the log affect `run`.
     let own = own.map(str::to_owned).chain(logs::FLAGS.map(Flag::name));
     ConnectionFlags::saved_names().into_iter().chain(own).collect()
+}
+
+/// Whether the value turns its flag off. A host saves no such value, because earlier releases reject most of them.
+pub(super) fn turns_off(flag: Flag, value: &str) -> bool {
+    match flag {
+        Flag::DeltaEvery | Flag::DrillSchedule | Flag::DefragSchedule => is_off(value),
+        Flag::KeepWithin => value.trim().eq_ignore_ascii_case("off"),
+        Flag::EncryptTo => value.trim().eq_ignore_ascii_case(NO_ENCRYPTION),
+        Flag::ObjectLockDays => value.trim() == "0",
+        _ => false,
+    }
 }
 
 /// The installed service. Until it has a settings file, the template stands in for that.
@@ -89,6 +102,14 @@ impl Settings {
     pub fn unset(&mut self, flags: &[Flag]) {
         for flag in flags {
             self.set(*flag, "");
+        }
+    }
+
+    pub(super) fn unset_what_is_off(&mut self) {
+        for flag in SETTINGS.into_iter().chain([Flag::DefragSchedule]) {
+            if self.get(flag).is_some_and(|value| turns_off(flag, value)) {
+                self.set(flag, "");
+            }
         }
     }
 

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_advice::{Call, Flag, Hint};
-use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::{KeyOrigin, RequiredSetting, SnapshotStore, StoreList};
 use quorate_backup::system::space::existing_ancestor;
@@ -43,50 +42,7 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
             }
         }
     };
-    let was_encrypted = Box::pin(follow_encryption(dialogue)).await;
-    ask_encryption(dialogue)?;
-    if was_encrypted && dialogue.settings.get(Flag::EncryptTo).is_none() {
-        let text = "this cluster's backups are encrypted, but those from this host will not be. To encrypt them, pass --encrypt-to.";
-        dialogue.report.warn(text.to_owned());
-    }
     Ok(directories)
-}
-
-/// On a new host, keeps the encryption of the cluster's newest backup, if the operator has shown that its key is not lost.
-/// Returns whether that backup is encrypted.
-async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
-    if dialogue.saved.get(Flag::Store).is_some() || dialogue.settings.get(Flag::EncryptTo).is_some()
-    {
-        return false;
-    }
-    // A directory store may not exist yet.
-    let Ok(store) = dialogue.open_store(&dialogue.settings).await else { return false };
-    let Ok(catalogue) = Catalogue::read(store.as_ref()).await else { return false };
-    let timeline = catalogue.current_timeline(&dialogue.report.cluster_id);
-    let newest = timeline.and_then(|timeline| catalogue.newest_of(timeline));
-    let Some(recipients) = newest.and_then(|backup| backup.snapshot.recipients()) else {
-        return false;
-    };
-    let keys = dialogue.settings.parse::<StoreFlags>().and_then(|flags| flags.keys());
-    if keys.is_ok_and(|keys| keys.identities().iter().any(|own| recipients.contains(own))) {
-        dialogue.settings.set(Flag::EncryptTo, recipients.join(","));
-    }
-    true
-}
-
-pub(super) fn ask_encryption(dialogue: &mut Dialogue) -> Result<()> {
-    loop {
-        let previous =
-            dialogue.settings.get(Flag::EncryptTo).filter(|keys| keys.starts_with("age1"));
-        let previous = previous.unwrap_or_default().to_owned();
-        let question = "Encrypt backups to this age public key (age1…)";
-        dialogue.ask(Flag::EncryptTo, question, Some("none"))?;
-        let flags = dialogue.settings.parse::<StoreFlags>();
-        let Err(error) = flags.and_then(|flags| flags.keys()) else { return Ok(()) };
-        dialogue.retry(error, &[Flag::EncryptTo])?;
-        // The wrong answer may be a private key, which must not be shown as the default.
-        dialogue.settings.set(Flag::EncryptTo, previous);
-    }
 }
 
 async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Result<Vec<PathBuf>> {

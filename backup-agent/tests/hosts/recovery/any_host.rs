@@ -69,7 +69,7 @@ fn a_stale_survivor_does_not_look_newer_than_the_deltas() -> Result<()> {
     let store = format!("--store s3://backups/prod --s3-endpoint {}", lab.s3_endpoint());
     let setup = format!(
         "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret \
-         quorate backup setup --yes --delta-every 1s {store}"
+         quorate backup setup --yes --encrypt-to none --delta-every 1s {store}"
     );
     let mut keys = replicated_keys(&lab, 3)?;
     lab.hosts[0].run(&setup)?;
@@ -99,7 +99,8 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     let _s3 = lab.start_s3()?;
     let store = format!("--store s3://backups/prod --s3-endpoint {}", lab.s3_endpoint());
     let setup = format!(
-        "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret quorate backup setup --yes {store}"
+        "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret \
+         quorate backup setup --yes --encrypt-to none --delta-every off {store}"
     );
     let mut keys = replicated_keys(&lab, 3)?;
     let advice = "another member's host has no agent";
@@ -130,11 +131,11 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     wait_for("the agent of node2 to follow", || {
         lab.hosts[1].run("quorate backup status | grep 'Next backup.*by node2'")
     })?;
-    for (host, warning) in [(0, "the agent on node2"), (1, "other hosts may still have")] {
+    for host in [0, 1] {
         let change = |flags| lab.hosts[host].run(&format!("{setup} --dry-run {flags}"));
         let plan = change("--keep-daily 90")?;
-        ensure!(plan.contains(warning) && plan.contains("--keep-daily \"7\""), "{plan}");
-        ensure!(!change("")?.contains("keep them equal"));
+        ensure!(plan.contains("change --keep-daily from 7 to 90, for every host"), "{plan}");
+        ensure!(!change("")?.contains("for every host"));
     }
 
     lab.wipe(2)?;
@@ -192,7 +193,7 @@ fn two_wiped_members_do_not_outvote_the_third() -> Result<()> {
 fn the_old_majority_is_led_to_the_recovered_cluster() -> Result<()> {
     let mut lab = lab_with_operator()?;
     let mut keys = replicated_keys(&lab, 3)?;
-    lab.hosts[0].run("quorate backup setup --yes --store /mnt/shared/etcd")?;
+    lab.hosts[0].run("quorate backup setup --yes --delta-every off --store /mnt/shared/etcd")?;
     power_off(&mut lab, &[1, 2])?;
     wait_for_no_quorum(&lab, 0)?;
     let shown = wizard(&lab, 0, &[])?;

@@ -32,8 +32,6 @@ fn it_leads_to_a_tested_backup_and_a_recovery() -> Result<()> {
         ("Store for", "/mnt/shared/etcd"),
         ("Encrypt", ""),
         ("Webhook URL", ""),
-        ("Record every", ""),
-        ("every week", ""),
         ("Save the settings", "yes"),
     ];
     step("2. Set up backups", &answers)?;

@@ -236,7 +236,7 @@ fn after_setup_a_recovery_needs_no_flags() -> Result<()> {
     let keys = replicated_keys(&lab, 2)?;
     lab.etcdctl(0, &["auth", "enable"])?;
     lab.hosts[0].run(
-        "ETCDCTL_USER=root:secret quorate backup setup --yes --store file:///mnt/shared/etcd",
+        "ETCDCTL_USER=root:secret quorate backup setup --yes --delta-every off --store file:///mnt/shared/etcd",
     )?;
     power_off(&mut lab, &[1, 2])?;
 

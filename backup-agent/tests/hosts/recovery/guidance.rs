@@ -29,14 +29,7 @@ fn the_password_is_asked_for() -> Result<()> {
     converse(
         &lab.hosts[0],
         "backup setup --dry-run --store file:///mnt/shared/etcd --schedule @daily",
-        &[
-            login[0],
-            login[1],
-            ("Encrypt", "none"),
-            ("Webhook URL", ""),
-            ("point-in-time", "no"),
-            ("Test a restore", "no"),
-        ],
+        &[login[0], login[1], ("Encrypt", "none"), ("Webhook URL", "")],
     )?;
 
     power_off(&mut lab, &[1])?;

@@ -34,9 +34,9 @@ fn set_up_backups(lab: &Lab) -> Result<String> {
     let setup = format!(
         "{KEYS} quorate backup setup --store s3://backups/etcd/prod --s3-endpoint {endpoint} --encrypt-to {public}"
     );
-    let questions = ["Region", "Access key", "Include them", "Webhook URL", "Record every"];
+    let questions = ["Region", "Access key", "Webhook URL"];
     let mut answers = Vec::from(questions.map(|question| (question, "")));
-    answers.extend([("every week", "no"), ("Save the settings", "yes")]);
+    answers.extend([("to test restores", "no"), ("Save the settings", "yes")]);
     dialogue(&lab.hosts[0], 160, &setup, &answers, 0)?;
     Ok(identity.to_string().expose_secret().to_owned())
 }
@@ -138,8 +138,8 @@ fn an_installed_member_gets_its_certificates_back() -> Result<()> {
     let refused = host.run(&format!("{get} 2>&1 || true"))?;
     ensure!(refused.contains("is encrypted"), "{refused}");
     let setup = format!("{KEYS} quorate backup setup --dry-run {access}");
-    let plain = host.run(&format!("{setup} 2>&1"))?;
-    ensure!(plain.contains("from this host will not be"), "{plain}");
+    let refused = host.run(&format!("! {setup} 2>&1"))?;
+    ensure!(refused.contains("does not know that their public key is yours"), "{refused}");
     let kept = host.run(&format!("{setup} --identity-file age.key"))?;
     ensure!(kept.contains("Encryption to 1 age key"), "{kept}");
     Ok(())

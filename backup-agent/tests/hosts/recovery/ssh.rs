@@ -125,7 +125,7 @@ fn returning_hosts_are_added_with_their_backups() -> Result<()> {
     let keys = replicated_keys(&lab, 3)?;
     lab.hosts[0].run(&format!(
         "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret quorate backup setup --yes \
-         --store s3://backups/prod --s3-endpoint {} --keep-daily 11",
+         --store s3://backups/prod --s3-endpoint {} --keep-daily 11 --encrypt-to none --delta-every off",
         lab.s3_endpoint()
     ))?;
     power_off(&mut lab, &[1, 2])?;

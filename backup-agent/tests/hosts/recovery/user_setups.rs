@@ -148,7 +148,7 @@ fn set_up_backups(lab: &Lab, index: usize, keys: &[String]) -> Result<()> {
          --s3-access-key-id-file key-id --s3-secret-access-key-file secret-key"
     );
     let answer = if lab.has_v2_api() { "--ignore-v2-keys" } else { "" };
-    run(host, &format!("backup setup --yes {store} {answer}"))?;
+    run(host, &format!("backup setup --yes --encrypt-to none --delta-every off {store} {answer}"))?;
     host.run(
         "systemctl is-enabled quorate-backup-agent; systemctl is-active quorate-backup-agent",
     )?;

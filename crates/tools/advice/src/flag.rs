@@ -22,6 +22,7 @@ pub enum Flag {
     ClusterId,
     Config,
     ControllersRestarted,
+    CopiedSettings,
     DataDir,
     DefragSchedule,
     DeletedUntil,

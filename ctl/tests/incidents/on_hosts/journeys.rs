@@ -164,7 +164,7 @@ fn the_data_is_deleted_under_one_member_of_three() {
 #[ignore = "long"]
 fn the_only_members_database_is_damaged() {
     let mut site = Hosts::start(PlainUnit, reference(V3_6_18, "etcd"), 1);
-    site.on(0, "quorate backup setup --yes --store file:///mnt/shared/etcd; systemctl stop etcd
+    site.on(0, "quorate backup setup --yes --delta-every off --store file:///mnt/shared/etcd; systemctl stop etcd
          dd if=/dev/zero of=/opt/etcd/member/snap/db bs=4096 count=2 conv=notrunc; ! systemctl start etcd");
     site.travel(Person::default());
     site.on(0, "systemctl stop quorate-backup-agent");

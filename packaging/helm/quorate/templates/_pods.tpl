@@ -111,6 +111,24 @@ resources: {{ toJson .Values.agentResources }}
 {{- end }}
 {{- end }}
 
+{{/* The agent's variables that apply unless the values set them. */}}
+{{- define "quorate.backupDefaults" -}}
+{{- $defaults := dict "QUORATE_BACKUP_DELTA_EVERY" "10s" }}
+{{- /* A drill's server would exceed limits that were chosen for the agent alone. */}}
+{{- $limits := (.Values.agentResources).limits | default dict }}
+{{- if not (or (get $limits "memory") (get $limits "ephemeral-storage")) }}
+{{- $_ := set $defaults "QUORATE_BACKUP_DRILL_SCHEDULE" "@weekly" }}
+{{- end }}
+{{- range .Values.extraEnv }}
+{{- $_ := unset $defaults .name }}
+{{- end }}
+{{- range $name, $value := $defaults }}
+{{- if not (hasKey ($.Values.backup.env | default dict) $name) }}
+- {name: {{ $name }}, value: {{ quote $value }}}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* These make the tools give advice for pods instead of hosts, and find the backup agent. */}}
 {{- define "quorate.adviceEnv" -}}
 - {name: QUORATE_KUBECTL_COMMAND, value: {{ include "quorate.plugin" . | quote }}}

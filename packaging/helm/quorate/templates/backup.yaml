@@ -36,6 +36,7 @@ spec:
             - {name: QUORATE_BACKUP_STATUS_FILE, value: /tmp/status.json}
             {{- include "quorate.adviceEnv" . | nindent 12 }}
             {{- include "quorate.accessEnv" (list . "QUORATE_BACKUP") | indent 12 }}
+            {{- include "quorate.backupDefaults" . | indent 12 }}
             {{- include "quorate.storeEnv" (list . .Values.backup.store) | indent 12 }}
             {{- include "quorate.items" .Values.extraEnv | indent 12 }}
           ports:

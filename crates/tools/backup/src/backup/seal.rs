@@ -5,6 +5,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use quorate_etcd_files::rows::{Member, bucket};
 use quorate_etcd_files::snapfile::SnapshotFile;
+use quorate_host::installation::Server;
 
 use super::survey::{MemberState, StatusSurvey};
 use crate::error::Result;
@@ -82,6 +83,7 @@ impl Provenance {
                 member_id: format!("{:x}", state.member_id),
                 member_name: member_name.unwrap_or_default(),
                 is_leader: state.is_leader,
+                server: Some(state.server).filter(|server| *server != Server::Unknown),
                 server_version: state.version.clone(),
                 cluster_version: content.cluster_version.clone(),
                 storage_version: state.storage_version.clone(),

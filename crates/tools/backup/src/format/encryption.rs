@@ -6,6 +6,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use age::secrecy::ExposeSecret;
 use age::stream::StreamWriter;
 
 use crate::error::{BackupError, Result};
@@ -35,6 +36,26 @@ pub fn describe_recipients(keys: &[String], separator: &str) -> String {
     };
     let names: Vec<_> = keys.iter().map(short).collect();
     if names.is_empty() { "unknown recipients".into() } else { names.join(separator) }
+}
+
+/// A new pair of keys. It is not `Debug`, because it has a secret.
+pub struct KeyPair {
+    pub public: String,
+    pub private: String,
+}
+
+impl KeyPair {
+    pub fn generate() -> Self {
+        #[expect(
+            deprecated,
+            reason = "a person must compare the public key, and a post-quantum one fills a screen"
+        )]
+        let identity = age::x25519::Identity::generate();
+        Self {
+            public: identity.to_public().to_string(),
+            private: identity.to_string().expose_secret().to_owned(),
+        }
+    }
 }
 
 /// A public key: `age1…`, or `age1pq1…`.
@@ -160,6 +181,12 @@ impl Keys {
     /// True if any private key is available.
     pub fn decrypts(&self) -> bool {
         !self.identities.is_empty()
+    }
+
+    /// True if a private key can decrypt what is encrypted to these public keys.
+    pub fn decrypts_own(&self) -> bool {
+        let identities = self.identities();
+        self.recipients().iter().any(|key| identities.contains(key))
     }
 
     /// Returns an encrypting writer. The caller must call `finish` on it.

@@ -4,6 +4,7 @@
 //! object, so a modified or truncated manifest is rejected. A newer format version is rejected too.
 
 use jiff::Timestamp;
+use quorate_host::installation::Server;
 use quorate_observe::MemberId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -103,6 +104,9 @@ pub struct Source {
     pub member_name: String,
     /// True when that member led the cluster.
     pub is_leader: bool,
+    /// Absent if the member did not show it, or an older release took the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<Server>,
     /// Server version, for example `3.7.4`.
     pub server_version: String,
     /// Cluster version, for example `3.7.0`; empty when not known.

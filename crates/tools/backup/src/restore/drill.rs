@@ -9,6 +9,7 @@ use quorate_advice::Place;
 use quorate_client::proto::etcdserverpb::{AlarmType, PutRequest};
 use quorate_client::{Client, ClientError, Credentials};
 use quorate_etcd_files::datadir::InitialUrls;
+use quorate_host::installation::Server;
 use serde::Serialize;
 
 use super::live_comparison::compare_with_cluster;
@@ -17,6 +18,7 @@ use crate::backup::import::ExternalSnapshot;
 use crate::catalogue::Catalogue;
 use crate::catalogue::notes::PassedDrill;
 use crate::error::{BackupError, Result};
+use crate::format::manifest::Manifest;
 use crate::format::timeline_name::cluster_of;
 use crate::resolve::{Materialized, Purpose, Request, materialize, resolve};
 use crate::restore::data_dir::{Target, restore, token_for};
@@ -74,10 +76,20 @@ pub struct DrillReport {
     pub seconds: f64,
 }
 
-/// The server for drills without `--server-binary`.
-pub fn default_server() -> PathBuf {
-    let is_on_path = |name: &&str| find_program(Path::new(name)).is_ok();
-    SERVERS.into_iter().find(is_on_path).unwrap_or(SERVERS[0]).into()
+/// The server for a drill without `--server-binary`: the one that the backup is from, or else the other one.
+pub fn default_server(backup: Option<&Manifest>) -> Option<PathBuf> {
+    let installed = backup.and_then(|backup| Some(backup.installation.as_ref()?.server));
+    let server = backup.and_then(|backup| backup.source.server).or(installed);
+    choose_server(server.unwrap_or(Server::Unknown), |name| find_program(Path::new(name)).ok())
+}
+
+/// `find` looks for a program by its name.
+pub fn choose_server(wanted: Server, find: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
+    let found = Vec::from_iter(SERVERS.into_iter().filter_map(find));
+    // `etcd` may be a link to Quorate's server.
+    let is_etcd = |file: &&PathBuf| file.canonicalize().is_ok_and(|it| !it.ends_with(SERVERS[0]));
+    let etcd = found.iter().filter(|file| file.ends_with(SERVERS[1])).find(is_etcd);
+    etcd.filter(|_| wanted == Server::Etcd).or(found.first()).cloned()
 }
 
 impl DrillReport {

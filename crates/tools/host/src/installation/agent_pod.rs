@@ -78,6 +78,8 @@ fn container_id(cgroups: &str) -> Option<&str> {
 pub struct SetupRequest {
     /// Those of the installed DaemonSet, or else of its manifest.
     pub variables: BTreeMap<String, String>,
+    /// Those of the installed DaemonSet, also after a failed trial. Empty without one.
+    pub installed: BTreeMap<String, String>,
     /// The nodes' files that a rebuilt cluster needs.
     pub cluster_files: Vec<PathBuf>,
     /// `variables` has this run's earlier answers, whose trial has failed.
@@ -88,7 +90,27 @@ impl SetupRequest {
     pub const VARIABLE: &str = "QUORATE_KUBECTL_SETUP";
 }
 
-/// What `setup` prints for the plugin, as JSON. It is not `Debug`, because it has secrets.
+/// What `setup` sends to the plugin.
+#[derive(Serialize, Deserialize)]
+pub enum SetupMessage {
+    /// Asks for [`PolicyStep::Preview`] in a pod with these answers. The response is its output, or nothing if it has failed.
+    ReadPolicy(SetupAnswers),
+    Done(SetupAnswers),
+}
+
+/// What `backup pod policy` does with [`SetupAnswers::policy_request`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum PolicyStep {
+    Preview,
+    /// Before the first backup.
+    Prepare,
+    /// After it has succeeded.
+    Commit,
+    /// After it has failed.
+    Undo,
+}
+
+/// It is not `Debug`, because it has secrets.
 #[derive(Default, Serialize, Deserialize)]
 pub struct SetupAnswers {
     /// The variables that change. `None` removes one.
@@ -97,10 +119,13 @@ pub struct SetupAnswers {
     pub secrets: BTreeMap<String, Option<String>>,
     /// The nodes' files that the pod must mount.
     pub included: Vec<PathBuf>,
+    /// What the answers ask of the cluster's policy. Only the agent reads it.
+    pub policy_request: String,
     pub verifies: bool,
     pub drills: bool,
+    /// A drill that cannot run fails the trial.
+    pub needs_drill: bool,
     pub is_dry_run: bool,
-    pub is_interactive: bool,
     pub is_verbose: bool,
 }
 

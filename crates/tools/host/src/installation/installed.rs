@@ -160,6 +160,7 @@ pub enum Server {
     Etcd,
     Quorate,
     /// The name of the binary or image does not identify the server.
+    #[serde(other)]
     Unknown,
 }
 
