@@ -70,7 +70,7 @@ impl S3Store {
     /// who restores may not know that the backups were locked.
     async fn may_have_locks(&self) -> Result<bool> {
         let known = self.hidden.cache().may_have_locks;
-        if let Some(known) = known.or(self.options.lock.map(|_| true)) {
+        if let Some(known) = known.or(self.lock().map(|_| true)) {
             return Ok(known);
         }
         let request = self.client.get_object_lock_configuration().bucket(&self.bucket);
@@ -103,7 +103,7 @@ impl S3Store {
             let page = page.map_err(|error| self.error(Action::ListVersions, &error));
             let page = match page {
                 Err(error) if is_unavailable => {
-                    if self.options.lock.is_some() {
+                    if self.lock().is_some() {
                         tracing::warn!(%error, "cannot look for locked backups under delete markers; that needs s3:ListBucketVersions");
                     }
                     return Ok(None);

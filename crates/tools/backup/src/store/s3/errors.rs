@@ -223,7 +223,7 @@ impl S3Store {
     fn classify_rejection(&self, action: Action, rejection: &Rejection<'_>) -> Classified {
         let Rejection { status, code, message, required } = rejection;
         let (server, credentials) = (&self.names.server, &self.names.credentials);
-        let cause = rejection.cause(action, self.options.lock.is_some());
+        let cause = rejection.cause(action, self.lock().is_some());
         let is_busy = is_busy(*status, *code);
         // The store's message can name a policy or a KMS key. For the other causes, it only repeats ours.
         let (summary, message) = match cause {
