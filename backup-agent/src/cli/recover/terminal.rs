@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use quorate_advice::text::printable;
 use quorate_advice::{Flag, GivenFlag, Person, Place};
+use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
@@ -122,7 +123,23 @@ impl Terminal {
         if let Some(settings) = BackupSettings::of_this_host()?.or_else(borrowed) {
             return Ok(Some(settings));
         }
-        Ok(BackupSettings::of_command(self.store_variables().await)?)
+        let Some(mut settings) = BackupSettings::of_command(self.store_variables().await)? else {
+            return Ok(None);
+        };
+        // `setup` reports a store that cannot be read.
+        settings.includes_certificates = Box::pin(self.has_included_files()).await.unwrap_or(false);
+        Ok(Some(settings))
+    }
+
+    /// Whether the backups include files, and are still encrypted. Those that a recovery takes have none.
+    async fn has_included_files(&self) -> Result<bool> {
+        let flags = self.store_flags(self.typed_store.borrow().as_deref())?;
+        let Some(flags) = flags else { return Ok(false) };
+        let Some(store) = flags.open().await? else { return Ok(false) };
+        let backups = Catalogue::read(store.as_ref()).await?.backups;
+        let stored = backups.last().and_then(|newest| newest.snapshot.stored.as_ref());
+        let is_encrypted = stored.is_some_and(|stored| stored.encryption.is_some());
+        Ok(is_encrypted && backups.iter().any(|backup| backup.included.is_some()))
     }
 
     /// Whether a store is configured, typed or borrowed.

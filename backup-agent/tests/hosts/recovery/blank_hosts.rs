@@ -124,7 +124,7 @@ fn cfssl_units_are_rebuilt_with_their_renewed_certificates() -> Result<()> {
     let (shown, _) = site.recover(&[(MENU, "Quit, to fix")], 130)?;
     ensure!(shown.contains("node3 needs etcd 3.6.18, as /usr/local/bin/etcd"));
     site.lab.hosts[2].run(COPY_ETCD)?;
-    site.recover(&[("to cancel", "")], 130)?;
+    site.recover(&[("to cancel", "no")], 130)?;
     site.on_all("test ! -e /etc/etcd.env; test ! -e /etc/kubernetes/pki/etcd")?;
 
     let (shown, n_answers) = site.recover(&[], 0)?;
@@ -135,7 +135,13 @@ fn cfssl_units_are_rebuilt_with_their_renewed_certificates() -> Result<()> {
             && shown.contains("PEER_NAME=node3")
     );
     assert_eq!(site.on_all(STATE)?, before);
-    site.check_whole()
+    site.check_whole()?;
+
+    // The new cluster could be rebuilt in turn.
+    for object in wait_for_member_files(&site.lab, 2 * ALL.len())? {
+        ensure!(site.decrypt(&object)?.contains("PRIVATE KEY"), "{}", object.display());
+    }
+    Ok(())
 }
 
 #[test]

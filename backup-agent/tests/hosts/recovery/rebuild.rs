@@ -119,11 +119,10 @@ fn an_installed_member_gets_its_certificates_back() -> Result<()> {
     wait_for_member_files(&lab, 1)?;
     lab.wipe(0)?;
     let host = &lab.hosts[0];
-    host.run(
-        "systemctl disable --now quorate-backup-agent 2>&1
-         rm -r /etc/etcd/pki
-         rm -rf /etc/quorate /etc/default/quorate-backup-agent /etc/systemd/system/quorate-backup-agent.service*",
-    )?;
+    let remove_service = "systemctl disable --now quorate-backup-agent 2>&1
+         rm -rf /etc/quorate /etc/default/quorate-backup-agent /etc/systemd/system/quorate-backup-agent.service*";
+    host.run(remove_service)?;
+    host.run("rm -r /etc/etcd/pki")?;
     std::fs::write(host.path("/root/age.key"), identity)?;
     let access = format!("--store s3://backups/etcd/prod --s3-endpoint {}", lab.s3_endpoint());
     let answers = [("private key", "age.key"), (MENU, "Show what this host lacks")];
@@ -134,6 +133,7 @@ fn an_installed_member_gets_its_certificates_back() -> Result<()> {
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
 
     // This host has no --encrypt-to, and still stores nothing in the clear.
+    host.run(remove_service)?;
     let get = format!("{KEYS} quorate backup fetch latest new.db {access}");
     let refused = host.run(&format!("{get} 2>&1 || true"))?;
     ensure!(refused.contains("is encrypted"), "{refused}");
