@@ -153,6 +153,7 @@ impl<'a> SurvivorExport<'a> {
             member_id: id_text(survivor.member_id),
             member_name: survivor.own().map(|own| own.name.clone()).unwrap_or_default(),
             is_leader: false,
+            server: None,
             server_version: String::new(),
             cluster_version: content.cluster_version.clone(),
             storage_version: content.storage_version.clone(),
