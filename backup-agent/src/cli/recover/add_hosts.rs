@@ -14,7 +14,7 @@ use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{HostSurvey, Operation, OwnCommand, has_backup_service};
 use quorate_recovery::situation::{Growth, connections};
 
-use super::backups::{THIS_HOST, login_variables, retry_failed_backup, steps_after};
+use super::backups::{THIS_HOST, retry_failed_backup, steps_after};
 use super::dialogue::Dialogue;
 use super::rejoin::Rejoined;
 use super::screen::{next_text, plan_text, say, warnings};
@@ -108,8 +108,9 @@ impl Dialogue<'_> {
                 "Make this member advertise a client URL with this host's address.",
             ));
         }
-        let credentials = login_variables(terminal, vec![endpoint.to_owned()])?;
-        let backups = terminal.backup_settings().await?.map(|it| it.with_login(&credentials));
+        let credentials = terminal.login_variables()?;
+        let backups = terminal.backup_settings(cluster_id).await?;
+        let backups = backups.map(|settings| terminal.complete(settings)).transpose()?;
         // With `--yes`, the dry run shows the plan that will run: it removes no member but this host's.
         let rejoin = Call::new(["rejoin"])
             .with_value(Flag::Output, "json")

@@ -1,16 +1,13 @@
 //! Leaves the hosts of a recovery or a rejoin with backups, if the cluster had them. The cluster serves by then, so a failure
 //! here is a next step, and does not fail the command.
 
-use std::collections::BTreeMap;
-
-use quorate_advice::{Call, Flag, Place};
-use quorate_client::Credentials;
+use quorate_advice::{Call, Place};
 use quorate_control::{Hosts, program};
 use quorate_recovery::error::Result;
 use quorate_recovery::host::has_backup_service;
 use quorate_recovery::rejoin::Rejoin;
 use quorate_recovery::situation::connections;
-use quorate_recovery::{MemberHost, Operator, Options, Plan, Unprotected, list, setup_everywhere};
+use quorate_recovery::{MemberHost, Options, Plan, Unprotected, list, setup_everywhere};
 
 use super::screen::next_text;
 use super::terminal::Terminal;
@@ -28,7 +25,7 @@ impl AfterRecovery {
     pub async fn plan(plan: &mut Plan, terminal: &Terminal, place: &Place) -> Option<Self> {
         let mut unprotected = plan.unprotected.clone()?;
         // Unreadable settings must not hold up a recovery. The advised `setup` reports them.
-        let settings = terminal.backup_settings().await.unwrap_or_default();
+        let settings = terminal.backup_settings(&plan.summary.cluster_id).await.unwrap_or_default();
         let is_possible = |host: &MemberHost| {
             settings.is_some() && (host.ssh.is_some() || can_protect_this_host())
         };
@@ -47,7 +44,7 @@ impl AfterRecovery {
         let Self { unprotected: Unprotected { cluster_id, hosts }, settings } = self;
         let ui = &terminal.ui;
         let place = &options.place;
-        let settings = &settings.with_login(&login_variables(terminal, Vec::new())?);
+        let settings = &terminal.complete(settings)?;
         let connections = &connections(options, terminal)?;
         let protection = Protection { ui, place, connections, settings, cluster_id: &cluster_id };
         ui.note("");
@@ -77,7 +74,8 @@ impl AfterRejoin {
         if has_backup_service() || !can_protect_this_host() {
             return None;
         }
-        if let Ok(Some(settings)) = terminal.backup_settings().await {
+        if let Ok(Some(settings)) = terminal.backup_settings(&rejoin.cluster_id().to_string()).await
+        {
             let connections = logins.map(|logins| logins.connections).unwrap_or_default();
             return Some(Self::Known(Box::new(settings), connections));
         }
@@ -110,8 +108,7 @@ impl AfterRejoin {
             }
         };
         let Some(settings) = settings else { return Ok(None) };
-        let login = login_variables(terminal, vec![rejoin.endpoint.clone()])?;
-        let settings = &settings.with_login(&login);
+        let settings = &terminal.complete(settings)?;
         let cluster_id = &rejoin.cluster_id().to_string();
         let ui = &terminal.ui;
         let protection = Protection { ui, place, connections: &connections, settings, cluster_id };
@@ -153,16 +150,6 @@ pub fn steps_after(
         steps.push(format!("The store keeps no webhook. To get alerts, enter yours in:\n{setup}"));
     }
     steps
-}
-
-/// The variables with the cluster's user and password. Each host finds its own TLS files.
-pub fn login_variables(terminal: &Terminal, urls: Vec<String>) -> Result<BTreeMap<String, String>> {
-    Ok(match terminal.access(urls)?.credentials {
-        Some(Credentials::Password { user, password }) => {
-            [(Flag::User.variable(), user), (Flag::Password.variable(), password)].into()
-        }
-        Some(Credentials::Token(_)) | None => BTreeMap::new(),
-    })
 }
 
 /// Makes this host's agent retry at once. Its backups have failed while the cluster was down, or while an old member served

@@ -166,7 +166,7 @@ impl Dialogue<'_> {
                 without_later_writes: self.options.without_later_writes,
                 leaves_cluster: true,
                 setup_follows: !others.is_empty()
-                    && self.terminal.backup_settings().await?.is_some(),
+                    && self.terminal.backup_settings(&cluster.cluster_id).await?.is_some(),
                 wait: Duration::from_secs(self.options.wait_seconds),
                 place: self.options.place.clone(),
                 ..rejoin::Options::default()

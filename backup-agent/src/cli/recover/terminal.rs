@@ -12,6 +12,7 @@ use quorate_advice::text::printable;
 use quorate_advice::{Flag, GivenFlag, Person, Place};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
+use quorate_backup::cluster_policy::Policy;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
@@ -24,7 +25,7 @@ use quorate_control::{Host, Hosts};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Access, Operator, Store};
 
-use super::borrowed_store::BorrowedStore;
+use super::borrowed_store::{BorrowedStore, CHECK_TIMEOUT};
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::setup::BackupSettings;
 
@@ -118,7 +119,7 @@ impl Terminal {
     }
 
     /// Those of this host's service, of the host whose store this command uses, or else of this command's store.
-    pub async fn backup_settings(&self) -> Result<Option<BackupSettings>> {
+    pub async fn backup_settings(&self, cluster_id: &str) -> Result<Option<BackupSettings>> {
         let borrowed = || self.borrowed.borrow().as_ref().map(|borrowed| borrowed.settings.clone());
         if let Some(settings) = BackupSettings::of_this_host()?.or_else(borrowed) {
             return Ok(Some(settings));
@@ -126,20 +127,44 @@ impl Terminal {
         let Some(mut settings) = BackupSettings::of_command(self.store_variables().await)? else {
             return Ok(None);
         };
-        // `setup` reports a store that cannot be read.
-        settings.includes_certificates = Box::pin(self.has_included_files()).await.unwrap_or(false);
+        // A slow store must not hold up a recovery. `setup` then decides on each host, and refuses what it cannot verify.
+        let followed = Box::pin(self.follow_store(&mut settings, cluster_id));
+        _ = tokio::time::timeout(CHECK_TIMEOUT, followed).await;
         Ok(Some(settings))
     }
 
-    /// Whether the backups include files, and are still encrypted. Those that a recovery takes have none.
-    async fn has_included_files(&self) -> Result<bool> {
-        let flags = self.store_flags(self.typed_store.borrow().as_deref())?;
-        let Some(flags) = flags else { return Ok(false) };
-        let Some(store) = flags.open().await? else { return Ok(false) };
-        let backups = Catalogue::read(store.as_ref()).await?.backups;
-        let stored = backups.last().and_then(|newest| newest.snapshot.stored.as_ref());
-        let is_encrypted = stored.is_some_and(|stored| stored.encryption.is_some());
-        Ok(is_encrypted && backups.iter().any(|backup| backup.included.is_some()))
+    /// Adds what only the store knows of the lost hosts' settings.
+    async fn follow_store(&self, settings: &mut BackupSettings, cluster_id: &str) -> Result<()> {
+        let Some(flags) = self.store_flags(self.typed_store.borrow().as_deref())? else {
+            return Ok(());
+        };
+        let Some(store) = flags.open().await? else { return Ok(()) };
+        let catalogue = Catalogue::read(store.as_ref()).await?;
+        if !catalogue.is_empty() {
+            let policy = Policy::read(store.as_ref(), &catalogue, cluster_id).await?;
+            settings.includes_certificates =
+                catalogue.backups.iter().any(|backup| backup.included.is_some());
+            settings.follow(&policy, &self.keys()?);
+        }
+        Ok(())
+    }
+
+    /// Gives the settings this command's login, and the keys that the operator confirms.
+    pub fn complete(&self, mut settings: BackupSettings) -> Result<BackupSettings> {
+        if self.is_present() {
+            settings.confirm_keys(&self.ui);
+        }
+        Ok(settings.with_login(&self.login_variables()?))
+    }
+
+    /// The variables with the cluster's user and password. Each host finds its own TLS files.
+    pub fn login_variables(&self) -> Result<BTreeMap<String, String>> {
+        Ok(match self.access(Vec::new())?.credentials {
+            Some(Credentials::Password { user, password }) => {
+                [(Flag::User.variable(), user), (Flag::Password.variable(), password)].into()
+            }
+            Some(Credentials::Token(_)) | None => BTreeMap::new(),
+        })
     }
 
     /// Whether a store is configured, typed or borrowed.

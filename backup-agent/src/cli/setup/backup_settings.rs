@@ -5,10 +5,13 @@ use std::path::{Path, PathBuf};
 
 use quorate_advice::text::printable;
 use quorate_advice::{Call, Flag, variable_of};
+use quorate_backup::cluster_policy::{Encryption, Policy};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
+use quorate_backup::format::encryption::{Keys, NO_ENCRYPTION};
 use quorate_backup::store::StoreList;
 use quorate_backup::system::secret::read_text;
+use quorate_context::Ui;
 use quorate_context::connection::ConnectionFlags;
 use quorate_control::protocol::Kind;
 use quorate_control::ssh::Destination;
@@ -20,6 +23,7 @@ use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
 use super::directory_store::newest_backup;
+use super::encryption::confirm_keys;
 use super::store::require_usable_directory;
 use crate::cli::service;
 
@@ -53,6 +57,9 @@ pub struct BackupSettings {
     /// The operator has just removed the webhook.
     #[serde(skip)]
     pub removes_webhook: bool,
+    /// The policy's public keys, if only the store vouches for some of them.
+    #[serde(skip)]
+    unconfirmed_keys: Vec<String>,
     #[serde(skip)]
     origin: Origin,
 }
@@ -143,8 +150,46 @@ impl BackupSettings {
             variables,
             files,
             removes_webhook: false,
+            unconfirmed_keys: Vec::new(),
             origin,
         }))
+    }
+
+    /// Decides on the keys, for the settings of a command that has `keys`. The private key stays only if drills need it.
+    pub fn follow(&mut self, policy: &Policy, keys: &Keys) {
+        let Encryption::Keys(mut wanted) = policy.encryption() else {
+            self.files.remove(&Flag::IdentityFile.variable());
+            let choice = self.variables.entry(Flag::EncryptTo.variable());
+            choice.or_insert_with(|| NO_ENCRYPTION.to_owned());
+            self.includes_certificates = false;
+            return;
+        };
+        if !policy.rules().is_ok_and(|rules| rules.drills.is_some()) {
+            self.files.remove(&Flag::IdentityFile.variable());
+        }
+        let known = [keys.identities(), keys.recipients()].concat();
+        if wanted.is_empty() {
+            wanted = if keys.encrypts() { keys.recipients() } else { keys.identities() };
+        }
+        if wanted.iter().all(|key| known.contains(key)) {
+            self.encrypt_to(&wanted);
+        } else {
+            self.unconfirmed_keys = wanted;
+        }
+    }
+
+    /// Asks about the keys that only the store names. Without a yes, `setup` refuses on each host.
+    pub fn confirm_keys(&mut self, ui: &Ui) {
+        let keys = std::mem::take(&mut self.unconfirmed_keys);
+        if !keys.is_empty() && confirm_keys(ui, &keys).unwrap_or(false) {
+            self.encrypt_to(&keys);
+        }
+    }
+
+    fn encrypt_to(&mut self, keys: &[String]) {
+        if !keys.is_empty() {
+            self.variables.insert(Flag::EncryptTo.variable(), keys.join(","));
+        }
     }
 
     /// Replaces the service's login with the one that has worked for the running command, if it has any.
@@ -193,11 +238,12 @@ impl BackupSettings {
             .with(Flag::CopiedSettings)
             .with_if(self.includes_certificates, Flag::IncludeCertificates)
             .with_if(self.removes_webhook, Flag::RemoveWebhook);
-        OwnCommand {
-            arguments: setup.words,
-            variables: self.variables.clone(),
-            files: self.files.clone(),
+        let mut variables = self.variables.clone();
+        // A service without a key has chosen plaintext, and the other host may still have a key.
+        if self.origin != Origin::Command {
+            variables.entry(Flag::EncryptTo.variable()).or_insert_with(|| NO_ENCRYPTION.to_owned());
         }
+        OwnCommand { arguments: setup.words, variables, files: self.files.clone() }
     }
 
     /// The same for a person, whom `setup` asks for the secrets.
@@ -219,7 +265,11 @@ impl BackupSettings {
         };
         let has_identity = self.files.contains_key(&Flag::IdentityFile.variable());
         let key = if has_identity { ", including the private key" } else { "" };
-        format!("schedule backups to {} on {hosts}, with {origin}{key}", self.stores)
+        // Only the store has said so.
+        let is_plaintext =
+            self.variables.get(&Flag::EncryptTo.variable()).is_some_and(|it| it == NO_ENCRYPTION);
+        let kind = if is_plaintext && self.origin == Origin::Command { "unencrypted " } else { "" };
+        format!("schedule {kind}backups to {} on {hosts}, with {origin}{key}", self.stores)
     }
 }
 

@@ -150,8 +150,10 @@ impl SetupCommand {
         // A script that passes an unset variable must not erase a saved setting.
         for (flag, value) in self.given.iter().filter(|(_, value)| !value.is_empty()) {
             settings.set_by_name(flag, value);
-            // Another host's settings may be stale, so they ask nothing of the policy.
-            if !(self.flags.hosts.copied_settings && SETTINGS.map(Flag::name).contains(flag)) {
+            // Another host's settings may be stale, so they ask nothing of the policy. Its keys are compared with the policy's.
+            let is_policy =
+                SETTINGS.map(Flag::name).contains(flag) && *flag != Flag::EncryptTo.name();
+            if !(self.flags.hosts.copied_settings && is_policy) {
                 given.set_by_name(flag, value);
             }
         }
@@ -163,6 +165,7 @@ impl SetupCommand {
             saved,
             given,
             is_interactive: !self.flags.yes && ui.is_interactive(),
+            has_copied_settings: self.flags.hosts.copied_settings,
             is_dry_run: self.flags.dry_run,
             member: None,
             server: Server::Unknown,

@@ -31,6 +31,8 @@ pub(super) struct Dialogue {
     pub given: Settings,
     /// Read once the store is known.
     pub policy: Preview,
+    /// The settings are another host's, which may be stale, so they only fill the gaps of a policy.
+    pub has_copied_settings: bool,
     pub is_interactive: bool,
     pub is_dry_run: bool,
     /// The cluster's member on this host.

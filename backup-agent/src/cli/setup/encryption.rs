@@ -9,6 +9,7 @@ use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::{KeyPair, Keys, NO_ENCRYPTION, Recipient};
 use quorate_backup::system::secret::read_text;
+use quorate_context::Ui;
 use quorate_files::durable::write_atomic;
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
@@ -31,6 +32,14 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     let settings = dialogue.settings.policy()?;
     let chosen = settings.get(Flag::EncryptTo).unwrap_or(NO_ENCRYPTION);
     let current = dialogue.policy.value(Flag::EncryptTo);
+    if dialogue.has_copied_settings
+        && current.as_deref().is_some_and(|it| !it.is_empty() && it != chosen)
+    {
+        return Err(BackupError::refused(
+            format!("{} differs from the cluster's policy", Flag::EncryptTo),
+            "The host that these settings are from may have an old key. Run setup on this host, on a terminal.",
+        ));
+    }
     if dialogue.is_new_bucket() || chosen != current.as_deref().unwrap_or(NO_ENCRYPTION) {
         dialogue.given.set(Flag::EncryptTo, chosen);
     }
@@ -108,10 +117,10 @@ fn follow(dialogue: &mut Dialogue, own: &Keys, mut stored: Vec<String>) -> Resul
 }
 
 fn confirm(dialogue: &Dialogue, keys: &[String]) -> Result<bool> {
-    if !dialogue.is_interactive {
-        return Ok(false);
-    }
-    let ui = &dialogue.report.ui;
+    Ok(dialogue.is_interactive && confirm_keys(&dialogue.report.ui, keys)?)
+}
+
+pub(super) fn confirm_keys(ui: &Ui, keys: &[String]) -> Result<bool> {
     ui.note("The store says that the backups are encrypted to:");
     for key in keys {
         ui.note(format!("  {}", printable(key.as_bytes())));

@@ -6,7 +6,6 @@ use clap::Args;
 use quorate_advice::{Call, Flag, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
-use quorate_backup::format::encryption::NO_ENCRYPTION;
 use quorate_control::ssh::operator_name;
 use quorate_recovery::{MemberHost, list};
 
@@ -46,8 +45,6 @@ pub(super) struct OtherHosts {
     /// The operator's choice for all hosts. Otherwise each finds its own.
     server_binary: Option<String>,
     removes_webhook: bool,
-    /// The operator has chosen plaintext, so the other hosts give up their keys too.
-    is_plaintext: bool,
 }
 
 impl HostFlags {
@@ -92,7 +89,6 @@ impl OtherHosts {
             new_directory: directories.iter().find(|path| backups_in(path).is_empty()).cloned(),
             server_binary: dialogue.given.get(Flag::ServerBinary).map(str::to_owned),
             removes_webhook: dialogue.removes_webhook,
-            is_plaintext: dialogue.given.get(Flag::EncryptTo) == Some(NO_ENCRYPTION),
         })
     }
 
@@ -123,9 +119,6 @@ impl OtherHosts {
             BackupError::refused("the saved settings have no store", "Run setup again.")
         })?;
         settings.removes_webhook = self.removes_webhook;
-        if self.is_plaintext {
-            settings.variables.insert(Flag::EncryptTo.variable(), NO_ENCRYPTION.to_owned());
-        }
         if let Some(binary) = &self.server_binary {
             settings.variables.insert(Flag::ServerBinary.variable(), binary.clone());
         }
@@ -141,7 +134,7 @@ impl OtherHosts {
     }
 
     pub fn show_next_steps(&self, report: &Report, place: &Place) {
-        // Standbys leave no trace in the store, so the hosts that lack an agent are unknown. Each host advises once.
+        // Each host advises once. Later, `status` names the hosts without an agent.
         if self.logins.is_none() && !self.hosts.is_empty() && report.is_new_store {
             let setup = Call::new(["backup", "setup"]).with(Flag::Ssh).as_root().line(place);
             report.line(format!("If another member's host has no agent yet, run: {setup}"));

@@ -76,7 +76,11 @@ pub(super) fn request(dialogue: &Dialogue) -> Result<PolicyRequest> {
     }
     // A store's URL may have keep rules.
     let store = kept.get(Flag::Store).unwrap_or_default().to_owned();
-    if requested.get(Flag::Store).is_some() || dialogue.installed.get(Flag::Store) != Some(&store) {
+    if dialogue.has_copied_settings {
+        requested.set(Flag::Store, "");
+    } else if requested.get(Flag::Store).is_some()
+        || dialogue.installed.get(Flag::Store) != Some(&store)
+    {
         requested.set(Flag::Store, store);
         kept.set(Flag::Store, "");
     }

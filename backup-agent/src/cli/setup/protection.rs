@@ -117,7 +117,7 @@ impl Protection<'_> {
         };
         let name = &host.name;
         format!(
-            "Backups are not set up on {name}.{mount} On {name}, run:\n{}",
+            "The backup settings did not reach {name}.{mount} On {name}, run:\n{}",
             setup.line(self.place)
         )
     }

@@ -34,7 +34,7 @@ fn check_agent(host: &Host, public_key: &str) -> Result<()> {
     host.run(&format!(
         "systemctl is-active quorate-backup-agent; systemctl is-enabled quorate-backup-agent
          grep -x secret /etc/quorate/s3-secret-access-key; grep AGE-SECRET-KEY /etc/quorate/age.key
-         grep ENCRYPT_TO={public_key} {SETTINGS}; grep 'INCLUDE=.*/etc/etcd/pki' {SETTINGS}
+         grep 'ENCRYPT_TO=.*{public_key}' {SETTINGS}; grep 'INCLUDE=.*/etc/etcd/pki' {SETTINGS}
          grep 'member_name.*{}' {SETTINGS}.member.json",
         host.name
     ))?;
@@ -53,8 +53,10 @@ fn one_setup_one_rejoin_and_one_recovery_leave_three_agents() -> Result<()> {
     let mut lab = lab_with_operator()?;
     let _s3 = lab.start_s3()?;
     let keys = replicated_keys(&lab, 3)?;
-    let identity = age::x25519::Identity::generate();
+    let identity = age::pq::Identity::generate();
     let public = identity.to_public().to_string();
+    // Its private key is on no host.
+    let spare = age::pq::Identity::generate().to_public();
     let url = start_webhook(&lab)?;
     let files = format!(
         "echo id > id; echo secret > secret; echo {url} > url; echo {} > age.key",
@@ -71,7 +73,7 @@ fn one_setup_one_rejoin_and_one_recovery_leave_three_agents() -> Result<()> {
     put_files(&lab.hosts[0])?;
     lab.hosts[2].remove_tools()?;
     let setup = format!(
-        "{QUORATE} backup setup {store} --encrypt-to {public} --include-certificates \
+        "{QUORATE} backup setup {store} --encrypt-to {public},{spare} --include-certificates \
          --notify-url-file url --delta-every 10s --drill-schedule @weekly"
     );
     let shown = as_operator(&lab.hosts[0], &setup, &[("Save the settings", "yes"), SUDO], 0)?;
@@ -93,8 +95,8 @@ fn one_setup_one_rejoin_and_one_recovery_leave_three_agents() -> Result<()> {
     power_off(&mut lab, &[0, 1, 2])?;
     (0..3).try_for_each(|host| lab.wipe(host))?;
     put_files(&lab.hosts[0])?;
-    let recover = format!("{QUORATE} recover --yes {WAIT} --ssh node2,node3 {store}");
-    let shown = as_operator(&lab.hosts[0], &recover, &[SUDO], 0)?;
+    let recover = format!("{QUORATE} recover {WAIT} --ssh node2,node3 {store}");
+    let shown = as_operator(&lab.hosts[0], &recover, &[SUDO, ("Are those your keys", "yes")], 0)?;
     ensure!(shown.contains("schedule backups to s3://backups/prod on node1, node2 and node3"));
     ensure!(shown.contains("To get alerts") && !shown.contains("Schedule backups"));
     assert_eq!(lab.missing_keys(2, &keys)?, NONE);
@@ -159,11 +161,19 @@ fn a_host_that_is_out_of_reach_or_in_another_cluster_is_not_counted() -> Result<
     lab.hosts[2].run(&format!("{} --yes", command.context("no command")?))?;
     ensure!(has_agent(&lab.hosts[2]));
 
+    // The first host's settings become stale, and must not change the policy back when they are lent.
+    run(&lab.hosts[2], "backup setup --yes --keep-daily 90")?;
+    let key = age::pq::Identity::generate().to_public();
+    let with_key = format!("backup setup --yes --copied-settings --encrypt-to {key}");
+    fails(&lab.hosts[2], &with_key, 7, "differs from the cluster's policy")?;
+
     // A script's rejoin does not log in either, unless it is asked to.
     let rejoin = format!("rejoin --yes {WAIT} --endpoints {}", lab.hosts[0].client_url());
     lab.wipe(1)?;
     ensure!(!run(&lab.hosts[1], &format!("{rejoin} --dry-run"))?.contains("log in"));
-    ensure!(run(&lab.hosts[1], &format!("{rejoin} --ssh"))?.contains("node2 backs up to"));
+    ensure!(run(&lab.hosts[1], &format!("{rejoin} --ssh node1"))?.contains("node2 backs up to"));
     ensure!(has_agent(&lab.hosts[1]));
+    lab.hosts[0].run(&format!("grep KEEP_DAILY=7 {SETTINGS}"))?;
+    lab.hosts[1].run(&format!("grep KEEP_DAILY=90 {SETTINGS}"))?;
     Ok(())
 }
