@@ -58,14 +58,16 @@ impl Policy {
                 continue;
             }
             let is_key = *name == Flag::EncryptTo.name();
-            // No other setting can stand in for these two.
-            let is_open =
-                !known.0.contains_key(name) && (is_founder || is_key || is_store_rule(name));
+            let is_unset = !known.0.contains_key(name);
+            let is_open = is_unset && (is_founder || is_key);
             let is_retired = is_key && self.evidence.retired_keys.contains(value);
             if is_edit {
                 self.choose(source, name, value);
             } else if !is_retired && (is_open || (may_add && known.is_no_loss(name, value))) {
                 self.change(source, name, value);
+            } else if is_unset && is_store_rule(name) {
+                // The store may be this host's alone, with backups that only its URL keeps.
+                self.change(source, name, &known.widened(value));
             }
         }
         // Otherwise a single `now --encrypt-to` would stop the agents' backups.

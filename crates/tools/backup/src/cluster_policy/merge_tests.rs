@@ -113,6 +113,20 @@ fn a_stores_own_rules_apply_on_a_host_whose_url_lacks_them() {
     assert_eq!(policy.rules().unwrap().retention_in(&far).keep_daily, 7);
 }
 
+#[test]
+fn a_newcomers_url_keeps_no_less_than_the_policy() {
+    let store = Replica::new(Arc::new(DirectoryStore::new("/b")), None);
+    let rules_after = |founder: &str| {
+        let mut policy = founded_with(founder);
+        policy.declare(&host("b"), &settings("store=/b?keep-last=1&keep-daily=3"));
+        policy.rules().unwrap().retention_in(&store)
+    };
+    let rules = rules_after("keep-daily=7 keep-within=36h");
+    assert_eq!(rules.counts(), [1, 0, 7, 0, 0]);
+    assert_eq!(rules.keep_within, Some(jiff::SignedDuration::from_hours(36)));
+    assert!(rules_after("").is_empty());
+}
+
 async fn read(store: &dyn SnapshotStore) -> Policy {
     Policy::read(store, &Catalogue::read(store).await.unwrap(), CLUSTER).await.unwrap()
 }

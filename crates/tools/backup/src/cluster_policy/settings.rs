@@ -46,6 +46,7 @@ pub const KEEP_RULES: [Flag; 6] = [
 
 /// Starts the name of the keep rules in one store's URL. The store follows.
 const STORE_RULES: &str = "keep in ";
+const NO_STORE_RULES: &str = "keep-last=0";
 const OFF: &str = "off";
 /// How many runs of two schedules are compared.
 const RUNS_COMPARED: usize = 50;
@@ -180,6 +181,23 @@ impl PolicySettings {
         let days = self.get(Flag::ObjectLockDays).map_or(Ok(0), lock_days)?;
         let mode = self.get(Flag::ObjectLockMode).map_or(Ok(LockMode::default()), lock_mode)?;
         Ok((days > 0).then_some(ObjectLock { days, mode }))
+    }
+
+    /// The rules of a store's URL, raised so that they keep what the common ones keep.
+    pub(super) fn widened(&self, options: &str) -> String {
+        let (Ok(common), Ok(Some(own))) = (self.retention(), parse_store_rules(options)) else {
+            return NO_STORE_RULES.to_owned();
+        };
+        if common.is_empty() {
+            return NO_STORE_RULES.to_owned();
+        }
+        let counts = own.counts().into_iter().zip(common.counts()).map(|(own, all)| own.max(all));
+        let counts = KEEP_RULES.iter().zip(counts).filter(|(_, count)| *count > 0);
+        let mut rules = Vec::from_iter(counts.map(|(rule, n)| format!("{}={n}", rule.name())));
+        if let Some(within) = own.keep_within.max(common.keep_within) {
+            rules.push(format!("{}={}", Flag::KeepWithin.name(), duration_text(within)));
+        }
+        rules.join("&")
     }
 
     /// Whether the cluster would be protected at least as well with this value. False if that cannot be told.

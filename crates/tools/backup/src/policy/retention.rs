@@ -67,7 +67,8 @@ impl RetentionPolicy {
         self.counts() == [0; 5] && self.keep_within.is_none()
     }
 
-    fn counts(&self) -> [u32; 5] {
+    /// In the order of the flags.
+    pub(crate) fn counts(&self) -> [u32; 5] {
         [self.keep_last, self.keep_hourly, self.keep_daily, self.keep_weekly, self.keep_monthly]
     }
 
