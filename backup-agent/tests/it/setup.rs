@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
-use testbed::{Cluster, Pki, Plan, Version, programs, reference};
+use testbed::{Cluster, Pki, Plan, SHOWN_KEY, Version, programs, reference, shown_key};
 
 use crate::support::{
     ACCESS_KEY, Agent, BUCKET, FaultyS3Proxy, ProxyFault, S3Server, SECRET_KEY, StrictS3,
@@ -15,8 +15,6 @@ use crate::support::{
 };
 
 pub const SETTINGS: &str = "etc/default/quorate-backup-agent";
-/// Stands for the private key on the screen, as an answer.
-pub const SHOWN_KEY: &str = "(the key)";
 
 /// A host with Debian's unit for a real etcd that requires client certificates.
 pub struct Host {
@@ -71,10 +69,6 @@ impl Host {
     }
 }
 
-pub fn shown_key(screen: &str) -> &str {
-    screen.split_whitespace().find(|word| word.starts_with("AGE-SECRET-KEY-1")).expect(screen)
-}
-
 /// Runs the agent on a terminal of the host in `root`, and types each answer once its question is shown.
 pub fn converse(
     root: &Path,
@@ -102,7 +96,7 @@ pub fn converse(
             shown.extend(byte);
         }
         let so_far = String::from_utf8_lossy(&shown);
-        let answer = if *answer == SHOWN_KEY { shown_key(&so_far) } else { answer };
+        let answer = if *answer == SHOWN_KEY { shown_key(&so_far).expect("a key") } else { answer };
         writeln!(keyboard, "{answer}").expect("typed");
     }
     screen.read_to_end(&mut shown).expect("read");

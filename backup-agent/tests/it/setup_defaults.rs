@@ -3,9 +3,9 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
-use testbed::{Version, programs, reference};
+use testbed::{SHOWN_KEY, Version, programs, reference, shown_key};
 
-use crate::setup::{Host, SETTINGS, SHOWN_KEY, shown_key};
+use crate::setup::{Host, SETTINGS};
 use crate::setup_policy::Site;
 use crate::support::{
     ACCESS_KEY, Agent, Cluster, Inbox, Observed, QUORATE, S3Server, SECRET_KEY, Stage,
@@ -29,7 +29,7 @@ async fn a_new_bucket_gets_a_generated_key_and_the_certificates() {
     ]);
     assert_eq!(code, Some(0), "{screen}");
     assert_shows(&screen, &["That is not the line", "to 1 age key", "a test restore passed"]);
-    let key = shown_key(&screen);
+    let key = shown_key(&screen).expect("a key");
     assert_eq!(screen.matches(key).count(), 1, "{screen}");
     assert!(!host.read(SETTINGS).contains(key));
     let copy = fs::metadata(host.path("etc/quorate/age.key")).expect("a copy");

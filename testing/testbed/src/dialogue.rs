@@ -10,6 +10,8 @@ use anyhow::{Context, Result, bail};
 pub const MENU: &str = "(a menu)";
 /// The answer that leaves a menu.
 pub const LEAVE: &str = "\x1b";
+/// The answer that repeats the private key on the screen.
+pub const SHOWN_KEY: &str = "(the key)";
 const DOWN: &str = "\x1b[B";
 const PROMPT_ENDS: [&str; 7] = ["]: ", "): ", "cancel: ", "join: ", "quit: ", ")? ", "password: "];
 /// Nothing scrolls away, so a question is known by its row.
@@ -20,6 +22,10 @@ pub struct Dialogue {
     pub code: Option<i32>,
     pub n_confirmations: usize,
     pub n_unused_answers: usize,
+}
+
+pub fn shown_key(screen: &str) -> Option<&str> {
+    screen.split_whitespace().find(|word| word.starts_with("AGE-SECRET-KEY-1"))
 }
 
 /// Runs a command that provides a terminal of this width, such as `script`. Gives each of `answers` at the question that has its words, in
@@ -61,7 +67,8 @@ pub fn converse(
                 }
             }
         } else if let Some((_, answer)) = answers.next_if(|(cue, _)| last.contains(cue)) {
-            format!("{answer}\n")
+            let key = shown_key(&screen).filter(|_| *answer == SHOWN_KEY);
+            format!("{}\n", key.unwrap_or(answer))
         } else if let Some((word, _)) =
             last.split_once("Type ").and_then(|(_, rest)| rest.split_once(' '))
         {

@@ -30,7 +30,7 @@ pub mod wait;
 pub use artifacts::{ARTIFACTS, provide_artifacts};
 pub use clients::{Client, prometheus, prometheus_dir};
 pub use cluster::{Cluster, Plan};
-pub use dialogue::{Dialogue, LEAVE, MENU, converse};
+pub use dialogue::{Dialogue, LEAVE, MENU, SHOWN_KEY, converse, shown_key};
 pub use dns::{Dns, Service};
 pub use docs::{Block, shell_blocks};
 pub use full_tests::{FULL_TESTS, thorough};

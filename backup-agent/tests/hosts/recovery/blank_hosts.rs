@@ -12,8 +12,8 @@ use super::operator::{NONE, WAIT, dialogue, replicated_keys, start};
 
 const KEYS: &str =
     "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret";
-const ALL: [usize; 3] = [0, 1, 2];
-const COPY_ETCD: &str = "bash /opt/lab/server.sh /usr/local/bin";
+pub const ALL: [usize; 3] = [0, 1, 2];
+pub const COPY_ETCD: &str = "bash /opt/lab/server.sh /usr/local/bin";
 
 /// Returns the objects in the lab's bucket.
 pub fn wait_for_member_files(lab: &Lab, count: usize) -> Result<Vec<PathBuf>> {

@@ -1,33 +1,17 @@
 //! One `setup` protects every member's host, and a recovery or a rejoin leaves none without an agent.
 
-use std::io::{Read, Write};
-use std::net::TcpListener;
-
 use age::secrecy::ExposeSecret;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use testbed::hosts::{Host, Lab, Layout};
+use testbed::hosts::{Host, Layout};
 
 use super::operator::{NONE, WAIT, converse, fails, power_off, replicated_keys, run, start};
 use super::ssh::{SUDO, as_operator, lab_with_operator};
+use super::webhook::{TOKEN, Webhook};
 
 const QUORATE: &str = "sudo AWS_EC2_METADATA_DISABLED=true quorate";
 const KEYS: &str = "--s3-access-key-id-file id --s3-secret-access-key-file secret";
 const SETTINGS: &str = "/etc/default/quorate-backup-agent";
-
-/// Accepts every message. Returns its URL.
-fn start_webhook(lab: &Lab) -> Result<String> {
-    let listener = TcpListener::bind((lab.gateway(), 0))?;
-    let url = format!("http://{}/hook-token", listener.local_addr()?);
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            _ = stream.read(&mut [0; 4096]);
-            _ = stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n");
-            _ = stream.read_to_end(&mut Vec::new());
-        }
-    });
-    Ok(url)
-}
 
 /// The host's agent runs, with its own certificates and the cluster's keys.
 fn check_agent(host: &Host, public_key: &str) -> Result<()> {
@@ -39,7 +23,7 @@ fn check_agent(host: &Host, public_key: &str) -> Result<()> {
         host.name
     ))?;
     let journal = host.run("journalctl")?;
-    ensure!(!journal.contains("AGE-SECRET-KEY") && !journal.contains("hook-token"));
+    ensure!(!journal.contains("AGE-SECRET-KEY") && !journal.contains(TOKEN));
     Ok(())
 }
 
@@ -57,7 +41,7 @@ fn one_setup_one_rejoin_and_one_recovery_leave_three_agents() -> Result<()> {
     let public = identity.to_public().to_string();
     // Its private key is on no host.
     let spare = age::pq::Identity::generate().to_public();
-    let url = start_webhook(&lab)?;
+    let url = Webhook::start(&lab)?.url;
     let files = format!(
         "echo id > id; echo secret > secret; echo {url} > url; echo {} > age.key",
         identity.to_string().expose_secret()
