@@ -52,7 +52,7 @@ const RECOVERY_LAYERS: [&[&str]; 8] = [
     &["prober", "access", "operator", "member", "survivor", "host", "addresses"],
     &["options", "sources", "decision"],
     &["in_place", "in_pods", "request", "journal", "rollback"],
-    &["workspace", "snapshot", "losses", "summary", "afterwards"],
+    &["workspace", "snapshot", "losses", "summary", "unprotected", "afterwards"],
     &["examined", "situation", "question", "preflight", "succession", "write_test", "pods"],
     &["steps", "plan", "report"],
     &["rejoin", "recovery", "undo", "planner"],

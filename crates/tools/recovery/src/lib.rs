@@ -14,7 +14,7 @@
 //! | commands | `planner`, `undo`, `recovery`, `rejoin` | [`plan()`] surveys the hosts and the store, and returns a [`Recovery`] or the next [`Question`]. `rejoin` adds one host to a running cluster, with the same parts. |
 //! | steps | `report`, `plan`, `steps` | One list of steps for each mode, and what is printed before and after it. |
 //! | checks | `pods`, `write_test`, `succession`, `preflight`, `question`, `situation`, `examined` | Whether the cluster is lost, and whether the new one takes its place. A `situation` has the gentler remedies. `pods` finds the pod of a Helm release that recovers, and controls the others. |
-//! | workspace | `afterwards`, `summary`, `losses`, `snapshot`, `workspace` | What the steps share, and its description for the operator. |
+//! | workspace | `afterwards`, `unprotected`, `summary`, `losses`, `snapshot`, `workspace` | What the steps share, and its description for the operator. |
 //! | request | `rollback`, `journal`, `request`, `in_pods`, `in_place` | What is stored, so that an interrupted recovery resumes, or is undone. |
 //! | choice | `decision`, `sources`, `options` | What the operator wants, the ranking of the sources, and the pure decision that follows from a survey. |
 //! | hosts | `addresses`, `host`, `survivor`, `member`, `operator`, `access`, `prober` | Reads members and their data, and moves that data. `quorate_control` stops, edits and starts them. |

@@ -100,11 +100,7 @@ async fn run(
     let (catalogue, installation) =
         tokio::join!(Catalogue::read(store), local_member::describe(&survey));
     let catalogue = catalogue?;
-    if let Some(state) = survey.states.first() {
-        let cluster_id = state.cluster_id.to_string();
-        reject_in_shared_store(&catalogue, &cluster_id, &survey.members)?;
-        Box::pin(admit(store, &catalogue, &cluster_id, &options.packing.keys)).await?;
-    }
+    Box::pin(check_store(store, &catalogue, &survey, options)).await?;
     let v2_keys =
         v2_keys::describe(client.config(), &survey, &catalogue, options.ignores_v2_keys).await;
     let context = Context {
@@ -159,6 +155,18 @@ async fn run(
     }
     let Some((manifest, placement, object)) = last_disputed else { return Err(last_error) };
     upload_to_stores(manifest, placement, store, &object, options, spool.path()).await
+}
+
+async fn check_store(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    survey: &StatusSurvey,
+    options: &BackupOptions,
+) -> Result<()> {
+    let Some(state) = survey.states.first() else { return Ok(()) };
+    let cluster_id = state.cluster_id.to_string();
+    reject_in_shared_store(catalogue, &cluster_id, &survey.members)?;
+    admit(store, catalogue, &cluster_id, &options.packing.keys).await
 }
 
 /// The members that contradicted the majority in the cluster's last backup.
