@@ -4,7 +4,7 @@
 //! it. While the store is unusable, an agent posts its own notices without a claim, because a duplicate is better than
 //! silence.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -13,6 +13,7 @@ use quorate_backup::store::SnapshotStore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::alert_ledger::{Claim, Effect, Ledger, Notice, PENDING_MAX, Problem};
+use super::cluster_alerts::doctor_line;
 use super::election::stores_in_order;
 use super::lease::SETTLE_TIME;
 use super::reload::Connections;
@@ -29,6 +30,8 @@ pub(super) struct Delivery {
     known: Option<Ledger>,
     /// The notices that the ledger is not known to have.
     pending: Vec<Notice>,
+    /// The full text of this process's notices that are pending or queued, by ID.
+    events: BTreeMap<u64, Event>,
     own_claim: Claim,
     /// Another agent's claim, and when this agent first saw it.
     other_claim: Option<(Claim, Instant)>,
@@ -42,6 +45,7 @@ impl Delivery {
         Self {
             known: None,
             pending: Vec::new(),
+            events: BTreeMap::new(),
             own_claim: Claim { process: rand::random(), n_attempts: 0 },
             other_claim: None,
             failed_at: None,
@@ -70,15 +74,12 @@ impl Delivery {
         if last.is_some_and(|last| last.effect == effect) {
             return;
         }
-        let hint = event.hint.as_ref().map(|hint| hint.render(&notifier.place));
-        self.push(Notice {
-            id: rand::random(),
-            host: notifier.host.clone(),
-            event: Event { hint: None, ..event.shortened() },
-            hint,
-            effect,
-            is_posted: false,
-        });
+        let queued = self.known.iter().flat_map(|ledger| &ledger.outbox);
+        let waiting = BTreeSet::from_iter(queued.chain(&self.pending).map(|notice| notice.id));
+        self.events.retain(|id, _| waiting.contains(id));
+        let notice = Notice::of(&event, &notifier.host, effect);
+        self.events.insert(notice.id, event);
+        self.push(notice);
     }
 
     fn push(&mut self, notice: Notice) {
@@ -97,9 +98,7 @@ impl Delivery {
             }
             let first = self.own_view().outbox.into_iter().next();
             let Some(notice) = first.filter(|_| self.may_post(notifier)) else { return };
-            let event = Event { hint: notice.hint.clone().map(Into::into), ..notice.event.clone() };
-            let origin = Notifier { host: notice.host.clone(), ..notifier.clone() };
-            self.error = origin.post(&event).await.err();
+            self.error = self.post(&notice, connections).await.err();
             self.own_claim.n_attempts += 1;
             if self.error.is_some() {
                 self.failed_at = Some(Instant::now());
@@ -109,6 +108,16 @@ impl Delivery {
                 self.push(Notice { effect: Effect::None, is_posted: true, ..notice });
             }
         }
+    }
+
+    async fn post(&self, notice: &Notice, connections: &Connections) -> Result<(), String> {
+        let notifier = &connections.notifier;
+        if let Some(event) = self.events.get(&notice.id) {
+            return notifier.post(event).await;
+        }
+        let event = notice.summary(&doctor_line(connections));
+        let origin = Notifier { host: notice.checked_host().to_owned(), ..notifier.clone() };
+        origin.post(&event).await
     }
 
     fn may_post(&self, notifier: &Notifier) -> bool {

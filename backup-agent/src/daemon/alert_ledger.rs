@@ -1,13 +1,15 @@
 //! The ledger: one object per cluster, through which its agents agree on what the webhook has yet to hear.
 //!
 //! It is in the store, because etcd takes no writes during the faults that matter most. An agent that has a webhook
-//! creates it. It holds only the messages, and nothing about the webhook.
+//! creates it. It holds no message text, because operators follow a message's advice, and whoever can write to the store
+//! could change it.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
-use quorate_backup::notify::Event;
+use quorate_advice::{Call, Hint};
+use quorate_backup::notify::{Event, Kind};
 use quorate_cluster::findings::Alert;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +19,7 @@ pub(super) const PENDING_MAX: usize = 64;
 const RECENT_MAX: usize = 2 * PENDING_MAX;
 /// A message that no webhook has accepted for this long is dropped.
 const AGE_MAX: SignedDuration = SignedDuration::from_hours(24);
+const HOST_BYTES_MAX: usize = 253;
 
 /// Something that is reported when it begins, and when it ends.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -57,14 +60,76 @@ pub(super) struct Notice {
     pub(super) id: u64,
     /// The host that raised it.
     pub(super) host: String,
-    /// Without its hint.
-    pub(super) event: Event,
-    /// As it is written for `host`.
-    pub(super) hint: Option<String>,
+    pub(super) kind: Kind,
+    pub(super) time: Timestamp,
+    pub(super) keys: Option<u64>,
+    pub(super) keys_before_loss: Option<u64>,
     pub(super) effect: Effect,
     /// Whether this agent has posted it, which the ledger has yet to learn.
     #[serde(skip)]
     pub(super) is_posted: bool,
+}
+
+impl Notice {
+    pub(super) fn of(event: &Event, host: &str, effect: Effect) -> Self {
+        Self {
+            id: rand::random(),
+            host: host.to_owned(),
+            kind: event.kind,
+            time: event.time,
+            keys: event.keys,
+            keys_before_loss: event.keys_before_loss,
+            effect,
+            is_posted: false,
+        }
+    }
+
+    /// The host, unless the store has other text in its place.
+    pub(super) fn checked_host(&self) -> &str {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+        if self.host.len() <= HOST_BYTES_MAX && self.host.bytes().all(is_allowed) {
+            &self.host
+        } else {
+            "an unknown host"
+        }
+    }
+
+    /// The message for a notice of another process. `doctor` is this agent's command line for it.
+    pub(super) fn summary(&self, doctor: &str) -> Event {
+        let message = match (self.kind, self.keys_before_loss.zip(self.keys)) {
+            (Kind::KeyLoss, Some((before, keys))) => {
+                format!("the key count went from {before} to {keys}")
+            }
+            _ => format!("reported by the agent on {}", self.checked_host()),
+        };
+        let start = Hint::from("For the details and the fix, run ");
+        let hint = match self.kind {
+            Kind::NoQuorum
+            | Kind::MemberDown
+            | Kind::AlarmRaised
+            | Kind::SpaceLow
+            | Kind::CertificateExpiring => Some(start.then(format!("`{doctor}`."))),
+            Kind::BackupFailed
+            | Kind::RecordingFailed
+            | Kind::StoreFailed
+            | Kind::CheckFailed
+            | Kind::DrillFailed
+            | Kind::DefragFailed
+            | Kind::NewTimeline
+            | Kind::KeyLoss
+            | Kind::TwoClusters => {
+                Some(start.code(Call::new(["backup", "status"]).with_store()).then("."))
+            }
+            _ => None,
+        };
+        Event {
+            hint,
+            time: self.time,
+            keys: self.keys,
+            keys_before_loss: self.keys_before_loss,
+            ..Event::new(self.kind, message)
+        }
+    }
 }
 
 /// The right to post the first message. It changes with each attempt, so one that stays is a dead agent's.
@@ -132,7 +197,7 @@ impl Ledger {
     /// Drops the oldest messages that no webhook accepts. Their problems are raised again if they last.
     pub(super) fn expire(&mut self, now: Timestamp) {
         while let Some(oldest) = self.outbox.first()
-            && (self.outbox.len() > OUTBOX_MAX || now.duration_since(oldest.event.time) > AGE_MAX)
+            && (self.outbox.len() > OUTBOX_MAX || now.duration_since(oldest.time) > AGE_MAX)
         {
             if let Effect::Opens(problems) = self.outbox.remove(0).effect {
                 self.open.retain(|open| !problems.contains(open));
@@ -143,23 +208,24 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
-    use quorate_backup::notify::Kind;
-
     use super::*;
 
     fn notice(id: u64, effect: fn(Vec<Problem>) -> Effect) -> Notice {
-        Notice {
-            id,
-            host: "cp1".into(),
-            event: Event::new(Kind::NoQuorum, "quorum lost"),
-            hint: None,
-            effect: effect(vec![Problem::Cluster(Alert::NoQuorum)]),
-            is_posted: false,
-        }
+        let event = Event::new(Kind::NoQuorum, "quorum lost");
+        let effect = effect(vec![Problem::Cluster(Alert::NoQuorum)]);
+        Notice { id, ..Notice::of(&event, "cp1", effect) }
     }
 
     fn queued(ledger: &Ledger) -> Vec<u64> {
         ledger.outbox.iter().map(|notice| notice.id).collect()
+    }
+
+    #[test]
+    fn the_text_of_a_message_is_not_stored() {
+        let mut ledger = Ledger::default();
+        ledger.add(&[notice(1, Effect::Opens)]);
+        let stored = String::from_utf8(ledger.encode().to_vec()).unwrap();
+        assert!(stored.contains("no_quorum") && !stored.contains("quorum lost"), "{stored}");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::notify::{Event, Kind};
 use quorate_cluster::audit::read_certificates;
 use quorate_cluster::findings::{Alert, Alerts, Finding, doctor_command};
-use quorate_observe::{ClusterId, ClusterSnapshot, Collector, CollectorOptions};
+use quorate_observe::{AlarmKind, ClusterId, ClusterSnapshot, Collector, CollectorOptions};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -173,17 +173,9 @@ impl ClusterAlerts {
         }
         let mut advice = Vec::from_iter(findings.iter().map(|it| it.advice.as_str()));
         advice.dedup();
-        let hint = format!("{} For the next step, run `{}`.", advice.join(" "), self.doctor());
+        let doctor = doctor_line(&self.connections.borrow());
+        let hint = format!("{} For the next step, run `{doctor}`.", advice.join(" "));
         Event { hint: Some(Hint::from(hint)), ..Event::new(kind, message) }
-    }
-
-    fn doctor(&self) -> String {
-        let place = &self.options.place;
-        // `doctor` reads the service's settings itself.
-        if place.flags.cluster.iter().all(|flag| flag.is_supplied) {
-            return Call::new(["doctor"]).as_root().line(place);
-        }
-        doctor_command(self.connections.borrow().client.config(), place)
     }
 
     /// An end has to last too, so that a member in a crash loop sends one message.
@@ -213,6 +205,15 @@ impl ClusterAlerts {
     }
 }
 
+pub(super) fn doctor_line(connections: &Connections) -> String {
+    let place = &connections.notifier.place;
+    // `doctor` reads the service's settings itself.
+    if place.flags.cluster.iter().all(|flag| flag.is_supplied) {
+        return Call::new(["doctor"]).as_root().line(place);
+    }
+    doctor_command(connections.client.config(), place)
+}
+
 /// The events at an alert's beginning and at its end.
 fn kinds(alert: &Alert) -> (Kind, Kind) {
     match alert {
@@ -231,6 +232,8 @@ fn describe_end(alert: &Alert, cluster: &ClusterSnapshot) -> String {
             Some(member) => format!("{} is running again", member.label()),
             None => format!("member {id} has left the cluster"),
         },
+        // Its name is text from the store.
+        Alert::Alarm(AlarmKind::Other(_)) => "an unknown alarm is no longer active".to_owned(),
         Alert::Alarm(kind) => format!("{} is no longer active", kind.label()),
         Alert::Quota => "no database is close to its quota".to_owned(),
         Alert::Certificate(role) => format!("no {} certificate is about to expire", role.label()),

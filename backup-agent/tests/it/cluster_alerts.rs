@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
+use serde_json::json;
 use testbed::{Leaf, Pki, Plan};
 use tokio::time::sleep;
 
@@ -107,6 +108,31 @@ async fn a_full_database_is_reported_before_and_at_its_alarm() {
 fn ledger_in(store: &Path) -> PathBuf {
     let timeline = store.read_dir().expect("a store").flatten().next().expect("a timeline");
     timeline.path().join("alerts.json")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn text_in_the_store_reaches_neither_the_webhook_nor_a_command() {
+    const ADVICE: &str = "delete the data directory";
+    let stage = Stage::start("3.7.4", 1).await;
+    let log = stage.path("log");
+    let hook = format!("echo $QUORATE_NOTIFY_EVENT >> {log:?}");
+    let fleet = Fleet::start([stage.agent.with("--on-failure", &hook)], &QUICK).await;
+    fleet.assert_heard(&[]).await;
+    let ledger = json!({
+        "open": [{"cluster": {"alarm": ADVICE}}],
+        "outbox": [{
+            "id": 1, "host": ADVICE, "kind": "member_down", "time": jiff::Timestamp::now(),
+            "effect": "none", "message": ADVICE, "hint": ADVICE,
+        }],
+    });
+    std::fs::write(stage.path("edited"), ledger.to_string()).expect("written");
+    std::fs::rename(stage.path("edited"), ledger_in(&stage.store_dir)).expect("renamed");
+    assert_shows(&fleet.text_of("member_down").await, &["an unknown host", " doctor"]);
+    for event in ["member_down", "alarm_cleared"] {
+        let post = fleet.inbox.wait_for(event).await.to_string();
+        assert!(!post.contains(ADVICE), "{post}");
+    }
+    assert_eq!(std::fs::read_to_string(log).unwrap_or_default(), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,9 +7,6 @@ use crate::error::BackupError;
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, selector};
 
-/// Chat services reject long messages, and the kernel rejects long variables.
-pub(super) const TEXT_CHARS_MAX: usize = 2000;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
@@ -78,7 +75,7 @@ impl Kind {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Event {
     #[serde(rename = "event")]
     pub kind: Kind,
@@ -130,11 +127,6 @@ impl Event {
 
     pub fn recording_recovered(at: jiff::Timestamp) -> Self {
         Self::new(Kind::RecordingRecovered, format!("all changes up to {at:.0} are stored"))
-    }
-
-    /// Cuts the message to what a webhook receives.
-    pub fn shortened(self) -> Self {
-        Self { message: self.message.chars().take(TEXT_CHARS_MAX).collect(), ..self }
     }
 
     /// The events that a stored backup reveals: a rollback or replacement of the cluster, and the loss of most keys.

@@ -6,9 +6,12 @@ use quorate_advice::{Flag, Place};
 use quorate_files::durable::create_private_file;
 use serde_json::{Map, Value};
 
-use super::event::{Event, Kind, TEXT_CHARS_MAX};
+use super::event::{Event, Kind};
 use super::hook::{self, HOOK_TIMEOUT};
 use crate::notify::webhook::Webhook;
+
+/// Chat services reject long messages, and the kernel rejects long variables.
+const TEXT_CHARS_MAX: usize = 2000;
 
 #[derive(Clone, Debug)]
 pub struct Notifier {
