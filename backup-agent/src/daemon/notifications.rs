@@ -47,6 +47,12 @@ impl Notifications {
         options: &DaemonOptions,
     ) -> (Self, tokio::task::JoinHandle<()>) {
         let (queue, events) = mpsc::channel(QUEUE_MAX);
+        // With `--runs`, nobody examines the cluster, and the agent may exit at any time.
+        let hold_for = if options.runs_max.is_some() {
+            Duration::ZERO
+        } else {
+            2 * options.cluster_outage_min()
+        };
         let dispatcher = Dispatcher {
             connections,
             decisions,
@@ -54,7 +60,7 @@ impl Notifications {
             delivery: Delivery::new(),
             open: watch::Sender::new(None),
             held: Vec::new(),
-            hold_for: 2 * options.cluster_outage_min(),
+            hold_for,
             poll_every: options.lease_duration / 3,
             synced_at: None,
         };
@@ -168,6 +174,7 @@ impl Dispatcher {
             // Without a ledger, only the notifier knows of an earlier process's failure.
             Kind::BackupRecovered
                 if decision.cluster_id.is_none()
+                    && self.held.is_empty()
                     && !self.delivery.open_problems().contains(&Problem::Backups) =>
             {
                 Effect::None
@@ -187,8 +194,7 @@ impl Dispatcher {
         }
         let is_symptom = is_symptom
             || (event.kind == Kind::RecordingFailed && decision.reach != Reachability::Quorum);
-        // Nobody examines a cluster whose ID is unknown.
-        if !is_symptom || decision.cluster_id.is_none() {
+        if !is_symptom {
             self.held.retain(|held| !held.effect.overlaps(&effect));
             self.add(message, effect, notifier);
         } else if self.held.iter().all(|held| held.effect != effect) {

@@ -203,6 +203,23 @@ async fn a_cluster_whose_only_member_is_down_is_reported_once() {
     fleet.assert_heard(&["no_quorum", "quorum_recovered"]).await;
 }
 
+/// As after a reboot during which a backup became due. The timings are the default ones.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn an_agent_that_starts_before_the_only_member_sends_nothing() {
+    let Stage { cluster, agent, .. } = &mut Stage::start("3.7.4", 1).await;
+    let inbox = Inbox::start().await;
+    cluster.kill(0);
+    let running = Observed::start(&inbox.attach(agent), &YEARLY);
+    running.until(|status| status["n_failed"].as_u64() >= Some(1)).await;
+    cluster.restart(0).await;
+    // The backup is retried after a minute.
+    sleep(Duration::from_secs(30)).await;
+    running.until_healthy("active").await;
+    sleep(ECHO_TIME).await;
+    assert_eq!(inbox.events(), [""; 0]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn certificates_that_will_soon_expire_are_reported_once() {
