@@ -9,8 +9,9 @@ use testbed::{Leaf, Pki, Plan};
 use tokio::time::sleep;
 
 use crate::support::{
-    Agent, Chat, ChatFault, ChatService, Inbox, Observed, Stage, YEARLY, assert_shows, compact_all,
-    delete_prefix, put, put_many, server_binary, temp_dir, text,
+    Agent, Chat, ChatFault, ChatService, FaultyS3Proxy, Inbox, Observed, ProxyFault, S3Server,
+    Stage, YEARLY, assert_shows, compact_all, delete_prefix, put, put_many, server_binary,
+    temp_dir, text,
 };
 
 /// An outage is reported after 6 s, and a member that is down after 10 s.
@@ -201,6 +202,25 @@ async fn a_cluster_whose_only_member_is_down_is_reported_once() {
     cluster.restart(0).await;
     fleet.text_of("quorum_recovered").await;
     fleet.assert_heard(&["no_quorum", "quorum_recovered"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_lost_quorum_is_reported_while_the_store_is_unusable() {
+    let s3 = S3Server::start().await;
+    let proxy = FaultyS3Proxy::start(&s3.url).await;
+    let store = Agent::with_s3_at(&proxy.url, "p");
+    let mut stage = Stage::start("3.7.4", 2).await.with_store(store);
+    let fleet = Fleet::start([stage.agent.clone()], &QUICK).await;
+    proxy.set(ProxyFault::Refuse("", 403, "AccessDenied"));
+    fleet.running[0].until(|status| status["role"] == "uncoordinated").await;
+    stage.cluster.kill(1);
+    assert_shows(&fleet.text_of("no_quorum").await, &["quorum lost"]);
+    proxy.set(ProxyFault::None);
+    stage.cluster.restart(1).await;
+    fleet.text_of("quorum_recovered").await;
+    let events = fleet.inbox.events();
+    assert_eq!(events.iter().filter(|event| *event == "no_quorum").count(), 1, "{events:?}");
 }
 
 /// As after a reboot during which a backup became due. The timings are the default ones.
