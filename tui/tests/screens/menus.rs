@@ -90,6 +90,7 @@ fn the_backup_tile_shows_what_would_be_lost() {
     with(0, |_| {}).shows("BACKUP no loss");
     with(30, |_| {}).shows("BACKUP loses 8s");
     with(-30, |_| {}).shows("BACKUP 12m old");
+    with(0, |cluster| cluster.is_serving = Value::Known(false)).shows("BACKUP 12m old");
     with(0, |cluster| cluster.revision = Value::unknown("no response")).shows("BACKUP 12m old");
 }
 

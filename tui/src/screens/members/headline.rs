@@ -174,7 +174,10 @@ fn loss(world: &World, last_backup_at: Timestamp) -> Option<String> {
     let status = world.cluster.audit.backup.as_ref()?.result.as_ref().ok()?;
     let stored = status.stored.filter(|_| status.is_agent_healthy != Some(false))?;
     match world.cluster.revision.known()?.cmp(&stored.revision) {
-        Ordering::Equal => Some("no loss".into()),
+        // Members that are cut off from this host may be ahead of those that respond.
+        Ordering::Equal => {
+            (world.cluster.is_serving.known() == Some(&true)).then(|| "no loss".into())
+        }
         Ordering::Greater => {
             Some(format!("loses {}", world.short_age(stored.complete_at.max(last_backup_at))))
         }
