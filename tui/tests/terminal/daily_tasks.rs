@@ -219,7 +219,7 @@ impl Operator {
         let list = || host.run("quorate backup list");
         let before = list()?;
         self.lab.etcdctl(0, &["put", "/app/mode", "off"])?;
-        self.terminal.wait_for("s old");
+        self.terminal.wait_for("BACKUP loses");
         ["backup", "a back up now", "Enter choose", "y confirm"]
             .iter()
             .for_each(|hint| self.follow(hint));
