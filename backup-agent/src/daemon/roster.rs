@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::store::{Observed, SnapshotStore, replicas};
+use quorate_backup::store::{Observed, SnapshotStore};
 use quorate_client::Client;
 use quorate_net::{host_of, is_local};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::election::Decision;
+use super::election::{Decision, stores_in_order};
 use super::probe::Reachability;
 use super::reload::Connections;
 use super::state::DaemonOptions;
@@ -140,8 +140,7 @@ fn roster_object(cluster_id: &str) -> String {
 
 /// The store in which the election looks first, which the agents are most likely to share.
 fn shared_store(all: &Arc<dyn SnapshotStore>) -> Arc<dyn SnapshotStore> {
-    let stores = replicas(all).into_iter().map(|replica| replica.store);
-    stores.max_by_key(|store| store.describe()).unwrap_or_else(|| Arc::clone(all))
+    Arc::clone(stores_in_order(all).first().map_or(all, |replica| &replica.store))
 }
 
 /// The names of the members on whose hosts no agent is known. Empty if the roster cannot be read.
