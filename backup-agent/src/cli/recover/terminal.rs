@@ -12,7 +12,6 @@ use quorate_advice::text::printable;
 use quorate_advice::{Flag, GivenFlag, Person, Place};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
-use quorate_backup::cluster_policy::Policy;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
@@ -23,7 +22,7 @@ use quorate_context::{Context, Ui};
 use quorate_control::ssh::Destination;
 use quorate_control::{Host, Hosts};
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::{Access, Operator, Store};
+use quorate_recovery::{Access, Operator, Store, policy_after_recovery};
 
 use super::borrowed_store::{BorrowedStore, CHECK_TIMEOUT};
 use crate::cli::flags::OptionalStoreFlags;
@@ -141,10 +140,12 @@ impl Terminal {
         let Some(store) = flags.open().await? else { return Ok(()) };
         let catalogue = Catalogue::read(store.as_ref()).await?;
         if !catalogue.is_empty() {
-            let policy = Policy::read(store.as_ref(), &catalogue, cluster_id).await?;
+            let keys = self.keys()?;
+            let policy =
+                policy_after_recovery(store.as_ref(), &catalogue, cluster_id, &keys).await?;
             settings.includes_certificates =
                 catalogue.backups.iter().any(|backup| backup.included.is_some());
-            settings.follow(&policy, &self.keys()?);
+            settings.follow(&policy, &keys);
         }
         Ok(())
     }

@@ -180,6 +180,26 @@ fn tuned_units_are_rebuilt_unless_their_files_have_a_foreign_path() -> Result<()
     site.check_whole()
 }
 
+#[test]
+#[ignore = "long"]
+fn a_changed_policy_does_not_turn_off_encryption() -> Result<()> {
+    let mut site = Site::start(Layout::PlainUnit)?;
+    site.lose_all_hosts()?;
+    site.on_all(COPY_ETCD)?;
+    let public = site.identity.to_public().to_string();
+    let policy = site.objects[0].with_file_name("policy.json");
+    let text = fs::read_to_string(&policy)?;
+    ensure!(text.contains(&public));
+    fs::write(&policy, text.replace(&public, "none"))?;
+    site.recover(&[], 0)?;
+    site.on_all(&format!("grep 'ENCRYPT_TO=.*{public}' /etc/default/quorate-backup-agent"))?;
+    let mut find = std::process::Command::new("find");
+    find.arg(site.lab.dir().join("s3/backups/prod"));
+    let plain = testbed::output(find.args(["-name", "*.db*", "!", "-name", "*.age"]))?;
+    ensure!(plain.trim().is_empty(), "{plain}");
+    site.check_whole()
+}
+
 /// The package has its own settings, and has started an empty cluster on each host that has it.
 #[test]
 #[ignore = "long"]

@@ -1,6 +1,10 @@
-//! The hosts that a recovery would leave without an agent, although the cluster had backups.
+//! The hosts that a recovery would leave without an agent, although the cluster had backups, and the policy for their backups.
 
 use quorate_advice::{Call, Flag, Place};
+use quorate_backup::catalogue::Catalogue;
+use quorate_backup::cluster_policy::{Encryption, Policy};
+use quorate_backup::format::encryption::Keys;
+use quorate_backup::store::SnapshotStore;
 use quorate_control::ssh::Destination;
 
 use crate::error::Result;
@@ -46,6 +50,26 @@ impl Unprotected {
             lacking.map(|(host, _)| MemberHost { name: host.label(), ssh: host.ssh.clone() });
         Ok(Some(Self { cluster_id: request.cluster_id()?.to_string(), hosts: hosts.collect() }))
     }
+}
+
+/// The policy for the backups that follow a recovery. Anybody who can write to the store can turn off encryption there.
+/// So if the store has encrypted backups, a command that has a private key keeps encrypting, unless its own settings say `none`.
+pub async fn policy_after_recovery(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    cluster_id: &str,
+    keys: &Keys,
+) -> Result<Policy> {
+    let mut policy = Policy::read(store, catalogue, cluster_id).await?;
+    if policy.encryption() == Encryption::Off
+        && keys.decrypts()
+        && !keys.chooses_plaintext()
+        && catalogue.backups.iter().any(|backup| backup.snapshot.recipients().is_some())
+    {
+        let own = if keys.encrypts() { keys.recipients() } else { keys.identities() };
+        policy.settings.set(Flag::EncryptTo, &own.join(","))?;
+    }
+    Ok(policy)
 }
 
 /// The next step for hosts without an agent. Unlike `setup` on each of them, it cannot make a second store.
