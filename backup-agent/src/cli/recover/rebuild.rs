@@ -33,6 +33,15 @@ impl Target {
     fn is_ready(&self) -> bool {
         self.needs.as_ref().is_some_and(|needs| !needs.program)
     }
+
+    /// The address comes from the store, and its host will get the data and the keys. So a name must not hide it.
+    fn label(&self) -> String {
+        let name = &self.files.name;
+        match &self.ssh {
+            Some(ssh) if ssh.host() != name => format!("{name} at {}", ssh.host()),
+            _ => name.clone(),
+        }
+    }
 }
 
 enum Answer {
@@ -207,8 +216,8 @@ impl Dialogue<'_> {
     /// `None` if the operator leaves.
     fn ask_logins(&self, targets: &[Target], is_retry: bool) -> Option<Answer> {
         let others = targets[1..].iter().filter(|target| !target.is_ready());
-        let others = Vec::from_iter(others.map(|target| target.files.name.as_str()));
-        let names = list(&others);
+        let others = Vec::from_iter(others.map(Target::label));
+        let names = list(&Vec::from_iter(others.iter().map(String::as_str)));
         let mut menu = Menu::new();
         if is_retry {
             menu.add("Quit, to fix that", None);

@@ -114,6 +114,9 @@ impl MemberFiles {
         if let Some(name) = names.into_iter().find(|name| !is_plain_name(name)) {
             return Err(format!("it has the name {name}"));
         }
+        if !self.name.chars().all(is_printable) {
+            return Err(format!("it has the name {}", self.name));
+        }
         let has_unit = self.settings.first().is_some_and(|file| is_of_unit(&file.path, &self.unit));
         if !has_unit || !self.unit.ends_with(".service") {
             return Err("it has no unit".to_owned());
@@ -253,6 +256,7 @@ mod tests {
             assert!(with(path).is_err(), "{path}");
         }
         assert!(MemberFiles { user: "--uid=0".into(), ..member() }.check().is_err());
+        assert!(MemberFiles { name: "cp1\x1b[8m".into(), ..member() }.check().is_err());
         assert!(MemberFiles { settings: Vec::new(), ..member() }.check().is_err());
     }
 
