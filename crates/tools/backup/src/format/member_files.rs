@@ -130,10 +130,11 @@ impl MemberFiles {
 }
 
 impl MemberFile {
-    /// The lines that a person must see: all but blank ones, and the PEM blocks of files that systemd does not read.
+    /// The lines that a person must see: all but blank ones, and the PEM blocks of files that are neither units nor scripts.
     pub fn visible_text(&self) -> Vec<&str> {
         let lines = Vec::from_iter(self.text.lines().filter(|line| !line.trim().is_empty()));
-        if is_in_unit_directory(&self.path) {
+        // A line such as `/sbin/reboot` is valid base64.
+        if is_in_unit_directory(&self.path) || self.text.starts_with("#!") {
             return lines;
         }
         let mut visible = Vec::new();
@@ -267,6 +268,7 @@ mod tests {
         assert_eq!(file("/pki/key", &format!("a b\n{key}\nc\n")).visible_text(), ["a b", "c"]);
         assert_eq!(file("/pki/key", &key.replace("Ab+/", "A=b c")).visible_text().len(), 4);
         assert_eq!(file("/etc/systemd/system/etcd.service", key).visible_text().len(), 4);
+        assert_eq!(file("/opt/start", &format!("#!/bin/sh\n{key}")).visible_text().len(), 5);
     }
 
     #[test]
