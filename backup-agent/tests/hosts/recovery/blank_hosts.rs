@@ -79,7 +79,7 @@ impl Site {
             ("private key", "age.key"),
         ];
         let script = format!(
-            "AWS_EC2_METADATA_DISABLED=true quorate recover {WAIT} --store s3://backups/prod"
+            "umask 027; AWS_EC2_METADATA_DISABLED=true quorate recover {WAIT} --store s3://backups/prod"
         );
         let done = dialogue(&self.lab.hosts[1], 160, &script, &[&access[..], last].concat(), code)?;
         ensure!(!done.screen.contains("PRIVATE KEY"));

@@ -125,9 +125,13 @@ pub fn remove(path: &Path) -> Result<()> {
 
 pub fn create_parent(path: &Path) -> Result<()> {
     let parent = path.parent().unwrap_or(Path::new("/"));
+    let is_missing = |directory: &&Path| directory.file_name().is_some() && !directory.exists();
+    let missing = Vec::from_iter(parent.ancestors().take_while(is_missing));
     // Under a permissive umask, others could otherwise replace the config file.
     let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(parent);
-    created.map_err(FileError::of("create", parent))
+    created.map_err(FileError::of("create", parent))?;
+    // Under a strict umask, the member's account could otherwise not reach its files.
+    missing.into_iter().try_for_each(|directory| set_mode(directory, 0o755))
 }
 
 /// Appends `suffix` to the last component of `path`.
