@@ -102,7 +102,7 @@ pub fn inspect(files: &MemberFiles) -> Result<Needs> {
 }
 
 /// A package starts its member when it is installed, so that one has data, but no keys. Unreadable data may have some.
-fn has_keys(member: &Installation) -> bool {
+pub fn has_keys(member: &Installation) -> bool {
     let data_dir = DataDir::new(&member.data_dir, member.wal_dir.as_deref());
     data_dir.member().exists()
         && !read_live(&data_dir).is_ok_and(|(facts, _)| is_empty(&data_dir, &facts))

@@ -14,7 +14,7 @@ use quorate_observe::member_address::{Address, ListedBy};
 
 use super::survey::best_backup;
 use crate::error::{RecoveryError, Result};
-use crate::host::lacks_certificates;
+use crate::host::{has_keys, lacks_certificates};
 use crate::operator::Operator;
 use crate::options::Options;
 
@@ -37,7 +37,8 @@ pub enum Found {
 /// False if this host has a member that can be recovered as it is. It does not read the store.
 pub fn may_be_needed() -> bool {
     let is_unfit = |own: &Installation| {
-        own.peer_urls.iter().all(|url| is_loopback(url)) || lacks_certificates(own)
+        let is_default = own.peer_urls.iter().all(|url| is_loopback(url));
+        lacks_certificates(own) || (is_default && !has_keys(own))
     };
     rustix::process::geteuid().is_root()
         && host_root() == Path::new("/")
