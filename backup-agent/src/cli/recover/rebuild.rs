@@ -65,6 +65,10 @@ impl Dialogue<'_> {
         if targets.is_empty() {
             return Ok(());
         }
+        if self.options.hosts.skips_hosts {
+            let named = &self.options.hosts.ssh;
+            targets.retain(|target| target.ssh.as_ref().is_none_or(|ssh| named.contains(ssh)));
+        }
         let hosts = &connections(&self.options, self.terminal)?;
         if !Box::pin(self.examine(hosts, &mut targets, &rebuild.backup)).await? {
             return Ok(());
