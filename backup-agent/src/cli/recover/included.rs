@@ -7,9 +7,10 @@ use quorate_advice::{Call, Flag};
 use quorate_backup::backup::included::{IncludedFile, IncludedFiles};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::Manifest;
+use quorate_backup::format::member_files::is_installable;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::resolve::select_timeline;
-use quorate_context::Menu;
+use quorate_context::{Menu, Ui};
 use quorate_host::installation::{ClusterFile, FileRole, cluster_files, detect};
 use quorate_recovery::error::Result;
 use quorate_recovery::{Operator, Origin, Task, backups};
@@ -146,10 +147,7 @@ impl Dialogue<'_> {
         let host = host.unwrap_or_default();
         say(ui, &format!("The backup of {backup} includes files that this host lacks{host}:"));
         paths_by_directory(&missing).iter().for_each(|line| ui.write_stderr(ui.wrap("  ", line)));
-        let mut menu = Menu::new();
-        menu.add("Put them back now (no file is replaced)", true);
-        menu.add("Continue without them", false);
-        if menu.ask(ui, "Put these files back?") == Some(true) {
+        if confirm_files(ui, &missing) {
             match files.put_back_missing() {
                 Ok(()) => {
                     ui.note(format!("  ✓ put back {} files", missing.len()));
@@ -183,6 +181,22 @@ impl Dialogue<'_> {
         );
         self.terminal.notify(self.ui().wrap("warning: ", &text).trim_end());
     }
+}
+
+/// Enter is not enough for a file that a rebuild would reject, such as a cron job.
+fn confirm_files(ui: &Ui, paths: &[PathBuf]) -> bool {
+    let unusual = Vec::from_iter(paths.iter().filter(|path| !is_installable(path, "")).cloned());
+    if !unusual.is_empty() {
+        let question = format!(
+            "Anybody who can write to the store could have added files, and these may take effect as root: {}.",
+            paths_by_directory(&unusual).join("; ")
+        );
+        return ui.confirm(ui.wrap("", &question).trim_end(), "install");
+    }
+    let mut menu = Menu::new();
+    menu.add("Put them back now (no file is replaced)", true);
+    menu.add("Continue without them", false);
+    menu.ask(ui, "Put these files back?") == Some(true)
 }
 
 /// Not every host's agent may include files. The nearest in time have the key that encrypts the restored Secrets, and
