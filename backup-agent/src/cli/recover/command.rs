@@ -209,7 +209,8 @@ impl RecoverCommand {
 async fn explain_interruption(ui: Ui, is_finished: Arc<AtomicBool>) {
     if tokio::signal::ctrl_c().await.is_ok() {
         ui.note(if is_finished.load(Ordering::Relaxed) {
-            "\nInterrupted. The cluster is recovered. To add hosts, run `recover` again."
+            "\nInterrupted. The cluster is recovered. To add hosts, run `recover` again.\n\
+             If backups were still being set up, run `backup setup --ssh`."
         } else {
             "\nInterrupted. Members may stay stopped until you run `recover` again, or `recover --undo`."
         });
