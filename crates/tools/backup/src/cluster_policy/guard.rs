@@ -59,7 +59,7 @@ impl Policy {
                 "this host encrypts to {}, but the cluster's policy has --encrypt-to {required}",
                 names(&keys.recipients()),
             ),
-            "If you made that change, repeat it on this host with --encrypt-to. If not, somebody else can write to the store.",
+            "If the policy's key is yours, set --encrypt-to to it on this host. If not, somebody else can write to the store. To change the cluster's key, run setup with --encrypt-to.",
         ))
     }
 }

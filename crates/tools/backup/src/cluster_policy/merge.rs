@@ -60,10 +60,11 @@ impl Policy {
             let is_key = *name == Flag::EncryptTo.name();
             let is_unset = !known.0.contains_key(name);
             let is_open = is_unset && (is_founder || is_key);
-            let is_retired = is_key && self.evidence.retired_keys.contains(value);
+            let is_wrong_key =
+                is_key && (self.evidence.retired_keys.contains(value) || self.is_key_in_use());
             if is_edit {
                 self.choose(source, name, value);
-            } else if !is_retired && (is_open || (may_add && known.is_no_loss(name, value))) {
+            } else if !is_wrong_key && (is_open || (may_add && known.is_no_loss(name, value))) {
                 self.change(source, name, value);
             } else if is_unset && is_store_rule(name) {
                 // The store may be this host's alone, with backups that only its URL keeps.
@@ -109,6 +110,13 @@ impl Policy {
         let differing =
             declared.0.iter().filter(|(name, own)| self.settings.0.get(*name) != Some(own));
         differing.map(|(name, _)| (name.as_str(), self.settings.0.get(name).map(String::as_str)))
+    }
+
+    /// Whether an agent of this cluster has the policy's keys. Other keys would replace its protection, and add none.
+    fn is_key_in_use(&self) -> bool {
+        let keys = self.settings.get(Flag::EncryptTo);
+        let mut own = self.declarations.values().filter(|it| it.cluster_id == self.cluster_id);
+        self.forbids_plaintext() && own.any(|it| it.settings.get(Flag::EncryptTo) == keys)
     }
 
     fn choose(&mut self, source: &Source, name: &str, value: &str) {

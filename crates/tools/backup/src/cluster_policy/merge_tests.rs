@@ -93,9 +93,20 @@ fn a_chart_that_is_installed_again_does_not_keep_less() {
 }
 
 #[test]
-fn a_newcomer_does_not_bring_back_a_retired_key() {
-    let [old, current, next] = [new_key(), new_key(), new_key()];
+fn only_an_edit_replaces_a_key_that_is_in_use() {
+    let [current, next] = [new_key(), new_key()];
     let mut policy = founded_with(&format!("encrypt-to={current}"));
+    policy.declare(&host("b"), &settings(&format!("encrypt-to={next}")));
+    assert_eq!(policy.encryption(), Encryption::Keys(vec![current]));
+    policy.declare(&host("a"), &settings(&format!("encrypt-to={next}")));
+    assert_eq!(policy.encryption(), Encryption::Keys(vec![next]));
+}
+
+#[test]
+fn a_recovered_cluster_takes_a_new_key_but_no_retired_one() {
+    let [old, current, next] = [new_key(), new_key(), new_key()];
+    let heir = Policy { cluster_id: "c2".to_owned(), ..Policy::default() };
+    let mut policy = founded_with(&format!("encrypt-to={current}")).inherited_by(&heir);
     policy.evidence.retired_keys.insert(old.clone());
     policy.declare(&host("b"), &settings(&format!("encrypt-to={old}")));
     assert_eq!(policy.encryption(), Encryption::Keys(vec![current]));
