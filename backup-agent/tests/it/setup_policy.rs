@@ -280,6 +280,12 @@ async fn a_failed_first_run_leaves_no_policy() {
     site.break_host("a", true);
     site.setup("a", "--yes --encrypt-to none").await.fails_with(7, "were restored");
     assert_eq!(site.policy_file(), None);
+
+    // As in a store of 0.4.0, there are backups, but no policy.
+    let key = write_age_key(&site.path("key.txt"));
+    site.host("cron").with("--encrypt-to", &key).back_up().await;
+    site.setup("a", "--yes --encrypt-to none").await.fails_with(7, "were restored");
+    assert_eq!(site.policy_file(), None);
 }
 
 /// Plays `kubectl quorate`, whose own tests need a node. Returns the answers, or else what `setup` has printed.

@@ -84,25 +84,15 @@ pub(super) fn request(dialogue: &Dialogue) -> Result<PolicyRequest> {
         requested.set(Flag::Store, store);
         kept.set(Flag::Store, "");
     }
-    let requested = requested.policy()?;
-    let mut replaced = PolicySettings::default();
-    for flag in SETTINGS.into_iter().filter(|flag| requested.get(*flag).is_some()) {
-        if let Some(old) = dialogue.policy.value(flag)
-            && !old.is_empty()
-            && requested.get(flag) != Some(&old)
-        {
-            // An invalid value is not worth restoring.
-            _ = replaced.set(flag, &old);
-        }
-    }
     // An agent does not start with invalid settings, so it has not declared them.
     let previous = dialogue.installed.policy().ok().filter(|_| !dialogue.is_new_store());
     Ok(PolicyRequest {
-        requested,
+        requested: requested.policy()?,
         kept: kept.policy()?,
         previous: previous.unwrap_or_default(),
-        replaced,
+        before: dialogue.policy.current.clone(),
         is_first: dialogue.policy.is_new,
+        is_derived: dialogue.policy.is_derived,
     })
 }
 

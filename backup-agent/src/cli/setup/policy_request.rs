@@ -9,9 +9,7 @@ use jiff::Timestamp;
 use quorate_advice::{Flag, Place};
 use quorate_backup::backup::StatusSurvey;
 use quorate_backup::catalogue::Catalogue;
-use quorate_backup::cluster_policy::{
-    Encryption, Origin, Policy, PolicySettings, SETTINGS, Source,
-};
+use quorate_backup::cluster_policy::{Encryption, Origin, Policy, PolicySettings, Source};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::NO_ENCRYPTION;
 use quorate_backup::format::timeline_name::policy_object;
@@ -34,10 +32,12 @@ pub(super) struct PolicyRequest {
     pub kept: PolicySettings,
     /// The host's settings for this store until now.
     pub previous: PolicySettings,
-    /// The policy's values that the request changes.
-    pub replaced: PolicySettings,
+    /// The policy's values until now.
+    pub before: PolicySettings,
     /// The store had no trace of the cluster.
     pub is_first: bool,
+    /// It had traces, but no policy.
+    pub is_derived: bool,
 }
 
 /// The policy, and what a request would make of it. Its values are from the store, and so are not safe to print.
@@ -45,6 +45,8 @@ pub(super) struct PolicyRequest {
 pub(super) struct Preview {
     /// The store has no trace of the cluster.
     pub is_new: bool,
+    /// It has traces, but no policy.
+    pub is_derived: bool,
     pub current: PolicySettings,
     pub wanted: PolicySettings,
     /// The public keys of an encrypted store. Empty if they are unknown.
@@ -86,6 +88,7 @@ impl PolicyStore {
             self.count_expiring(&catalogue, &current, &wanted)?;
         Ok(Preview {
             is_new: current.origin == Origin::New,
+            is_derived: current.origin == Origin::Derived,
             recipients: match current.encryption() {
                 Encryption::Keys(keys) => Some(keys),
                 Encryption::Off | Encryption::Undecided => None,
@@ -158,26 +161,21 @@ impl PolicyStore {
     /// For a host that returns to its previous settings.
     pub async fn undo(&self, request: &PolicyRequest) -> Result<()> {
         let store = self.store.as_ref();
-        if request.is_first
-            && Catalogue::read(store).await?.current_timeline(&self.cluster_id).is_none()
-        {
-            return store.delete(&policy_object(&self.cluster_id)).await;
+        let object = policy_object(&self.cluster_id);
+        // A first backup that is stored keeps the policy under which it was taken.
+        if !request.is_first {
+            let source = Source::current(&self.place);
+            self.update(|policy| policy.withdraw(&source, &request.requested, &request.before))
+                .await?;
+        } else if Catalogue::read(store).await?.current_timeline(&self.cluster_id).is_none() {
+            return store.delete(&object).await;
         }
-        let source = Source::current(&self.place);
-        self.update(|policy| {
-            let mut restored = PolicySettings::default();
-            for flag in SETTINGS {
-                if let Some(old) = request.replaced.get(flag)
-                    && policy.settings.get(flag) == request.requested.get(flag)
-                {
-                    // An invalid value is not worth restoring.
-                    _ = restored.set(flag, old);
-                }
-            }
-            policy.request(&source, &restored, &PolicySettings::default());
-        })
-        .await?;
-        self.remember_previous(request).await
+        self.remember_previous(request).await?;
+        if request.is_derived {
+            // Its gaps were filled with the settings that have failed.
+            store.delete(&object).await?;
+        }
+        Ok(())
     }
 
     /// Otherwise an agent that starts with the previous settings would look like an edit, and change the policy.

@@ -96,6 +96,27 @@ impl Policy {
         self.remember(source, requested);
     }
 
+    /// Takes back a request that has failed. `before` are the settings that it found. A value that somebody else has
+    /// changed since then stays.
+    pub fn withdraw(
+        &mut self,
+        source: &Source,
+        requested: &PolicySettings,
+        before: &PolicySettings,
+    ) {
+        for (name, value) in &requested.0 {
+            if self.settings.0.get(name) != Some(value) {
+                continue;
+            }
+            if let Some(old) = before.0.get(name) {
+                self.change(source, name, old);
+            } else {
+                self.settings.0.remove(name);
+                self.is_unsaved = true;
+            }
+        }
+    }
+
     /// Whether the policy has this source's declaration. It is lost if two agents write at once to a store without
     /// conditional writes.
     pub fn knows(&self, source: &Source) -> bool {

@@ -83,6 +83,17 @@ fn an_edit_applies_and_stale_values_do_not_undo_it() {
 }
 
 #[test]
+fn a_withdrawn_request_leaves_only_later_changes() {
+    let mut policy = founded_with("keep-daily=30 keep-weekly=5");
+    let before = policy.settings.clone();
+    let requested = settings("keep-daily=3 keep-weekly=1 object-lock-days=9 store=/b?keep-last=1");
+    policy.request(&host("a"), &requested, &settings(""));
+    policy.request(&host("b"), &settings("keep-weekly=8"), &settings(""));
+    policy.withdraw(&host("a"), &requested, &before);
+    assert_eq!(policy.settings, settings("keep-daily=30 keep-weekly=8 encrypt-to=none"));
+}
+
+#[test]
 fn a_chart_that_is_installed_again_does_not_keep_less() {
     let heir = Policy { cluster_id: "c2".to_owned(), ..Policy::default() };
     let mut policy = founded_with("keep-daily=90").inherited_by(&heir);
