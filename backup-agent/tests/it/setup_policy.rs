@@ -288,10 +288,15 @@ async fn a_failed_first_run_leaves_no_policy() {
     assert_eq!(site.policy_file(), None);
 }
 
-/// Plays `kubectl quorate`, whose own tests need a node. Returns the answers, or else what `setup` has printed.
 async fn ask_for_daemon_set(site: &Site, flags: &str) -> Result<Value, String> {
+    ask_with_installed(site, &json!({}), flags).await
+}
+
+/// Plays `kubectl quorate`, whose own tests need a node. Returns the answers, or else what `setup` has printed.
+async fn ask_with_installed(site: &Site, installed: &Value, flags: &str) -> Result<Value, String> {
     let (socket, output) = UnixStream::pair().expect("a socket");
-    let request = json!({"variables": {}, "installed": {}, "cluster_files": [], "is_retry": false});
+    let request =
+        json!({"variables": {}, "installed": installed, "cluster_files": [], "is_retry": false});
     let workload = json!({"flags": [], "namespace": "kube-system", "kind": "static", "name": "etcd", "management": "StaticPods"});
     let laptop = Agent::with_s3(&site.s3, "p")
         .with_variable("QUORATE_KUBECTL_SETUP", &request.to_string())
@@ -346,4 +351,18 @@ async fn the_daemon_set_follows_the_policy() {
     assert_eq!(site.policy("keep-daily"), "7");
     in_pod(&site, "Commit", &answers).await;
     assert_eq!([site.policy("keep-daily"), site.policy("keep-within")], ["3", "90d"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_pod_that_restarts_in_a_rollout_changes_nothing() {
+    let site = Site::start().await;
+    let installed =
+        json!({"QUORATE_BACKUP_STORE": site.s3.store("p"), "QUORATE_BACKUP_KEEP_DAILY": "7"});
+    let flags = format!("--encrypt-to none --keep-daily 90 {ONLY_SNAPSHOTS}");
+    let answers = ask_with_installed(&site, &installed, &flags).await.unwrap();
+    in_pod(&site, "Prepare", &answers).await;
+    in_pod(&site, "Commit", &answers).await;
+    let old = Agent::with_s3(&site.s3, "p").at(&site.cluster).with("--keep-daily", "7");
+    Observed::start(&old, &[]).until_healthy("active").await;
+    assert_eq!(site.policy("keep-daily"), "90");
 }

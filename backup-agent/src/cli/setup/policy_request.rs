@@ -219,13 +219,13 @@ impl PolicyCommand {
         };
         match self.step {
             PolicyStep::Preview => context.ui.json(&store.preview(&self.request).await?),
-            PolicyStep::Prepare => {
-                store.prepare(&self.request).await?;
-                // The DaemonSet keeps its settings until the trial has passed.
-                store.remember_previous(&self.request).await?;
-            }
+            PolicyStep::Prepare => store.prepare(&self.request).await?,
             PolicyStep::Commit => store.commit(&self.request).await?,
             PolicyStep::Undo => store.undo(&self.request).await?,
+        }
+        if matches!(self.step, PolicyStep::Prepare | PolicyStep::Commit) {
+            // This node's agent keeps its settings until the rollout replaces its pod, and may restart before that.
+            store.remember_previous(&self.request).await?;
         }
         Ok(())
     }

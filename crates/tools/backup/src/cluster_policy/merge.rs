@@ -27,7 +27,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// All pods of a workload have the same settings.
+    /// The chart's pod has a new name at each start, so its release stands for it. A DaemonSet's pod has its node's name.
     pub fn current(place: &Place) -> Self {
         if let Some(workload) = place.workload() {
             let name = format!("{}/{}", workload.namespace, workload.name);
@@ -63,7 +63,10 @@ impl Policy {
             let is_wrong_key =
                 is_key && (self.evidence.retired_keys.contains(value) || self.is_key_in_use());
             if is_edit {
-                self.choose(source, name, value);
+                // A pod that merely catches up with the policy chooses nothing.
+                if known.0.get(name) != Some(value) {
+                    self.choose(source, name, value);
+                }
             } else if !is_wrong_key && (is_open || (may_add && known.is_no_loss(name, value))) {
                 self.change(source, name, value);
             } else if is_unset && is_store_rule(name) {

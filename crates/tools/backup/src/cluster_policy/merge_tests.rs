@@ -83,6 +83,17 @@ fn an_edit_applies_and_stale_values_do_not_undo_it() {
 }
 
 #[test]
+fn catching_up_with_the_policy_releases_no_backups() {
+    let mut policy = founded_with("keep-daily=7");
+    policy.keep_before = Some(jiff::Timestamp::now());
+    policy.declare(&host("b"), &settings("keep-daily=30"));
+    policy.declare(&host("a"), &settings("keep-daily=30"));
+    assert!(policy.keep_before.is_some());
+    policy.declare(&host("a"), &settings("keep-daily=31"));
+    assert!(policy.keep_before.is_none());
+}
+
+#[test]
 fn a_withdrawn_request_leaves_only_later_changes() {
     let mut policy = founded_with("keep-daily=30 keep-weekly=5");
     let before = policy.settings.clone();
