@@ -212,6 +212,19 @@ async fn a_key_or_a_text_that_was_put_into_the_store_is_not_adopted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_key_reaches_the_other_hosts_without_its_private_key() {
+    let site = Site::start().await;
+    let identity = site.path("old.txt");
+    let old = write_age_key(&identity);
+    let with_identity = format!("--yes --identity-file {}", text(&identity));
+    site.setup("a", &format!("{with_identity} --encrypt-to {old} {ONLY_SNAPSHOTS}")).await.ok();
+    let new = write_age_key(&site.path("new.txt"));
+    site.setup("a", &format!("--yes --encrypt-to {new}")).await.ok();
+    site.setup("b", &format!("{with_identity} --encrypt-to {new} --copied-settings")).await.ok();
+    assert_shows(&site.settings("b"), &[&new]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rebuilt_host_deletes_no_kept_backup() {
     let site = Site::start().await;
     let first = format!("--yes --encrypt-to none --keep-within 90d {ONLY_SNAPSHOTS}");

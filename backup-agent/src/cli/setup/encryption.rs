@@ -51,10 +51,11 @@ pub(super) fn keys(dialogue: &Dialogue) -> Result<Keys> {
 }
 
 /// A private key that the operator has named is tested by the first backup. So is one in a pod, which cannot be read here.
+/// Another host's may be only for earlier backups.
 pub(super) fn can_decrypt(dialogue: &Dialogue) -> bool {
     let has_file = dialogue.settings.get(Flag::IdentityFile).is_some();
     dialogue.settings.get(Flag::EncryptTo).is_none()
-        || dialogue.given.get(Flag::IdentityFile).is_some()
+        || (dialogue.given.get(Flag::IdentityFile).is_some() && !dialogue.has_copied_settings)
         || (has_file && dialogue.place.workload().is_some())
         || keys(dialogue).is_ok_and(|keys| keys.decrypts_own())
 }
