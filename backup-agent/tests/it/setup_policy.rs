@@ -225,6 +225,18 @@ async fn a_new_key_reaches_the_other_hosts_without_its_private_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_encryption_is_the_end_of_the_included_files() {
+    let site = Site::start().await;
+    let file = site.path("key.txt");
+    let key = write_age_key(&file);
+    let include = format!("--yes --include {}", text(&file));
+    site.setup("a", &format!("{include} --encrypt-to {key} {ONLY_SNAPSHOTS}")).await.ok();
+    site.setup("a", &format!("{include} --encrypt-to none")).await.fails_with(2, "needs encrypted");
+    site.setup("a", "--yes --encrypt-to none").await.ok().prints("no longer include");
+    assert!(!site.settings("a").contains("\nQUORATE_BACKUP_INCLUDE"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rebuilt_host_deletes_no_kept_backup() {
     let site = Site::start().await;
     let first = format!("--yes --encrypt-to none --keep-within 90d {ONLY_SNAPSHOTS}");

@@ -32,6 +32,15 @@ pub(super) fn offer(
     mut files: Vec<PathBuf>,
     is_wanted: bool,
 ) -> Result<()> {
+    let encrypts = dialogue.settings.get(Flag::EncryptTo).is_some();
+    // No flag unsets the saved list, which `setup` itself may have made.
+    if !encrypts
+        && dialogue.given.get(Flag::Include).is_none()
+        && dialogue.settings.get(Flag::Include).is_some()
+    {
+        dialogue.settings.set(Flag::Include, "");
+        dialogue.report.line("! Without encryption, the backups no longer include any files.");
+    }
     let listed = dialogue.settings.get(Flag::Include).unwrap_or_default();
     let mut included = Vec::from_iter(split_list(listed).map(PathBuf::from));
     files.retain(|file| !included.iter().any(|path| file.starts_with(path)));
@@ -39,7 +48,6 @@ pub(super) fn offer(
         return Ok(());
     }
     let summary = print::summarize_paths(&files);
-    let encrypts = dialogue.settings.get(Flag::EncryptTo).is_some();
     if is_wanted || (encrypts && ask(dialogue, &summary)?) {
         included.extend(files);
         let list = Vec::from_iter(included.iter().map(|path| path.to_string_lossy())).join(",");
