@@ -53,7 +53,7 @@ pub(super) fn offer(
         let list = Vec::from_iter(included.iter().map(|path| path.to_string_lossy())).join(",");
         dialogue.settings.set(Flag::Include, &list);
         dialogue.given.set(Flag::Include, list);
-    } else if dialogue.saved.get(Flag::Store).is_none() {
+    } else if dialogue.installed.get(Flag::Store).is_none() {
         let alternative = if encrypts {
             ", or pass --include-certificates"
         } else {
