@@ -98,12 +98,20 @@ fn a_failed_setup_says_what_is_left_and_asks_again() -> Result<()> {
          --drill-schedule @weekly --server-binary /missing --include-certificates",
         Server::Quorate.image()
     );
-    // The first round has the wrong bucket, and the second fails in its drill. The third keeps the corrected bucket.
-    let rest = |confirmation| [("Encrypt", "none"), ("Webhook", ""), ("apply this", confirmation)];
+    // The first round has the wrong bucket, and the second fails in its drill. The third keeps the corrected bucket,
+    // whose policy has the choice of plaintext.
+    let rest = |confirmation| [("Webhook", ""), ("apply this", confirmation)];
     let key = [("key ID", "")];
     let again = |store| [("image", ""), ("Store", store), ("endpoint", ""), ("Region", ""), key[0]];
-    let answers =
-        [&key[..], &again("s3://backups/prod"), &rest("yes"), &again(""), &rest("no")].concat();
+    let answers = [
+        &key[..],
+        &again("s3://backups/prod"),
+        &[("Encrypt", "none")],
+        &rest("yes"),
+        &again(""),
+        &rest("no"),
+    ]
+    .concat();
     let Dialogue { screen, code, .. } = at_terminal(&laptop, &setup, &answers)?;
     ensure!(code == Some(130), "{screen}");
     let mut remaining = screen.as_str();
