@@ -55,7 +55,7 @@ fn deltas_and_drills_are_on_by_default() -> Result<()> {
     for (values, deltas, drills) in [
         ("replicaCount=3", "10s", &["@weekly"][..]),
         (extra, "off", &["@weekly"]),
-        (limit, "10s", &[]),
+        (limit, "10s", &["off"]),
         (&format!("{limit},{own}"), "10s", &["@daily"]),
     ] {
         let text = helm(&["template", "db"], &format!("backup.store=s3://a/b,{values}"))?;

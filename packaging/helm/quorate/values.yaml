@@ -87,7 +87,7 @@ backup:
     QUORATE_BACKUP_KEEP_WEEKLY: 5
     QUORATE_BACKUP_KEEP_MONTHLY: 12
     # These are the defaults, and "off" disables either. A drill starts a server in the agent's
-    # container, so it has no default if agentResources limits memory or ephemeral storage.
+    # container, so it is off by default if agentResources limits memory or ephemeral storage.
     # QUORATE_BACKUP_DELTA_EVERY: 10s
     # QUORATE_BACKUP_DRILL_SCHEDULE: "@weekly"
 

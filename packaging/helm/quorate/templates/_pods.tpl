@@ -113,11 +113,11 @@ resources: {{ toJson .Values.agentResources }}
 
 {{/* The agent's variables that apply unless the values set them. */}}
 {{- define "quorate.backupDefaults" -}}
-{{- $defaults := dict "QUORATE_BACKUP_DELTA_EVERY" "10s" }}
-{{- /* A drill's server would exceed limits that were chosen for the agent alone. */}}
+{{- $defaults := dict "QUORATE_BACKUP_DELTA_EVERY" "10s" "QUORATE_BACKUP_DRILL_SCHEDULE" "@weekly" }}
+{{- /* A drill's server would exceed limits that were chosen for the agent alone. Without "off", the store's policy would keep its drills. */}}
 {{- $limits := (.Values.agentResources).limits | default dict }}
-{{- if not (or (get $limits "memory") (get $limits "ephemeral-storage")) }}
-{{- $_ := set $defaults "QUORATE_BACKUP_DRILL_SCHEDULE" "@weekly" }}
+{{- if or (get $limits "memory") (get $limits "ephemeral-storage") }}
+{{- $_ := set $defaults "QUORATE_BACKUP_DRILL_SCHEDULE" "off" }}
 {{- end }}
 {{- range .Values.extraEnv }}
 {{- $_ := unset $defaults .name }}
