@@ -56,6 +56,8 @@ fn deltas_and_drills_are_on_by_default() -> Result<()> {
         ("replicaCount=3", "10s", &["@weekly"][..]),
         (extra, "off", &["@weekly"]),
         (limit, "10s", &["off"]),
+        // As YAML reads an unquoted `off`.
+        ("backup.env.QUORATE_BACKUP_DRILL_SCHEDULE=false", "10s", &["off"]),
         (&format!("{limit},{own}"), "10s", &["@daily"]),
     ] {
         let text = helm(&["template", "db"], &format!("backup.store=s3://a/b,{values}"))?;

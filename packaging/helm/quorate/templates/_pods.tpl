@@ -106,6 +106,10 @@ resources: {{ toJson .Values.agentResources }}
 {{- $_ = set $env "AWS_EC2_METADATA_DISABLED" "true" }}
 {{- end }}
 {{- range $name, $value := merge $env ($backup.env | default dict) }}
+{{- /* YAML reads an unquoted off as false. */}}
+{{- if and (eq (toJson $value) "false") (regexMatch "_(EVERY|SCHEDULE|WITHIN)$" $name) }}
+{{- $value = "off" }}
+{{- end }}
 - {name: {{ quote $name }}, value: {{ include "quorate.text" $value | quote }}}
 {{- end }}
 {{- end }}
