@@ -4,7 +4,7 @@ use clap::{Args, Command};
 use jiff::Timestamp;
 use quorate_advice::Flag;
 use quorate_advice::text::{is_printable, printable};
-use quorate_backup::cluster_policy::{PolicySettings, SETTINGS};
+use quorate_backup::cluster_policy::{KEEP_RULES, PolicySettings, SETTINGS};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::Schedule;
 use quorate_backup::system::local_time_zone;
@@ -18,15 +18,6 @@ use crate::cli::run::RunSettings;
 use crate::daemon::DaemonOptions;
 
 const DELTA_EVERY: &str = "10s";
-/// The flags that make the service delete backups.
-const RETENTION_RULES: [Flag; 6] = [
-    Flag::KeepLast,
-    Flag::KeepHourly,
-    Flag::KeepDaily,
-    Flag::KeepWeekly,
-    Flag::KeepMonthly,
-    Flag::KeepWithin,
-];
 
 /// Rejects an invalid schedule before any question is asked.
 pub(super) fn check_schedules(settings: &Settings) -> Result<()> {
@@ -189,7 +180,7 @@ pub(super) fn describe(
     options: &DaemonOptions,
 ) -> Result<[(&'static str, String); 4]> {
     let settings = &dialogue.settings;
-    let rules = RETENTION_RULES.iter().filter_map(|rule| {
+    let rules = KEEP_RULES.iter().filter_map(|rule| {
         let value = settings.get(*rule).filter(|count| *count != "0")?;
         Some(format!("{} {value}", rule.name().trim_start_matches("keep-")))
     });
