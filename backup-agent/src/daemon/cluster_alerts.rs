@@ -17,7 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::alert_ledger::{Effect, Problem};
 use super::election::Decision;
+use super::members::MembersFile;
 use super::notifications::Notifications;
+use super::probe::Reachability;
 use super::reload::Connections;
 use super::state::DaemonOptions;
 use super::status_file::{Role, StatusFile};
@@ -70,9 +72,15 @@ impl ClusterAlerts {
         let config = connections.client.config();
         let pause = (self.options.overdue_after / 4).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX);
         // One collector remembers the other members while the configured endpoint is down.
+        let mut polled = config.clone();
+        if self.decisions.borrow().reach == Reachability::Nothing {
+            // This one could not learn of them, and would take its own member's outage for the cluster's.
+            let others = self.options.members.iter().flat_map(MembersFile::others);
+            polled.endpoints.extend(others.filter(|url| !config.endpoints.contains(url)));
+        }
         let collector = Collector::start(CollectorOptions {
             place: self.options.place.clone(),
-            ..CollectorOptions::new(config.clone(), pause, PROBE_TIMEOUT)
+            ..CollectorOptions::new(polled, pause, PROBE_TIMEOUT)
         });
         let mut snapshots = collector.snapshots();
         let mut certificates = None;

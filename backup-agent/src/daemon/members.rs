@@ -62,6 +62,11 @@ impl MembersFile {
         self.read().map(|known| known.cluster_id)
     }
 
+    /// Where the other voters were last reached.
+    pub(super) fn others(&self) -> Vec<String> {
+        self.read().unwrap_or_default().others
+    }
+
     pub fn followed(&self) -> Vec<String> {
         self.read().unwrap_or_default().followed().to_vec()
     }

@@ -167,6 +167,21 @@ async fn a_member_that_stays_down_is_reported_once() {
     fleet.assert_heard(&["member_down", "member_recovered"]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn the_only_agent_restarts_beside_a_dead_member_and_reports_no_outage() {
+    let mut stage = Stage::start("3.7.4", 3).await;
+    let spool = temp_dir();
+    let agent = stage.store.with("--endpoints", &stage.cluster.members[0].client_url);
+    let mut fleet = Fleet::start([agent.with("--spool-dir", text(spool.path()))], &QUICK).await;
+    fleet.assert_heard(&[]).await;
+    fleet.running[0].stop().await;
+    stage.cluster.kill(0);
+    fleet.running[0] = Observed::start(&fleet.agents[0], &fleet.flags);
+    assert_shows(&fleet.text_of("member_down").await, &["m1 is dead"]);
+    assert!(!fleet.inbox.events().contains(&"no_quorum".to_owned()));
+}
+
 /// The outage also stops the backups and the recording, which send no message of their own.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
