@@ -7,7 +7,7 @@ use aws_sdk_s3::types::{
 use quorate_backup::store::{StoreLocation, VERSIONS_MAX, open_store};
 
 use crate::support::{
-    Agent, BUCKET, Cluster, StrictS3, assert_shows, put_many, s3_options, temp_dir,
+    Agent, BUCKET, Cluster, StrictS3, assert_shows, put_many, s3_options, temp_dir, text,
 };
 
 /// Snapshots and manifests are locked at upload, including multipart uploads. Notes are not. `prune` keeps locked backups and reports when
@@ -110,4 +110,18 @@ async fn a_bucket_without_object_lock_is_reported() {
     once.backup(&["run", "--object-lock-days", "3"]).await.fails(6);
     once.backup(&["run"]).await.fails_with(6, "set --object-lock-days to 0");
     once.backup(&["run", "--object-lock-days", "0"]).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn setup_removes_a_lock_that_the_bucket_rejects() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let server = StrictS3::start().await;
+    let agent = Agent::with_s3_at(&server.url, "b").at(&cluster);
+    let once = agent.with("--schedule", "@every 1s").with("--runs", "1");
+    once.backup(&["run", "--object-lock-days", "3"]).await.fails(6);
+    let root = temp_dir();
+    std::fs::create_dir(root.path().join("etc")).expect("created");
+    let host = agent.with_variable("QUORATE_HOST_ROOT", text(root.path()));
+    host.backup(&["setup", "--yes", "--object-lock-days=0", "--drill-schedule=off"]).await.ok();
+    agent.backup(&["now"]).await.ok();
 }

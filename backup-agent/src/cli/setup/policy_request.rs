@@ -139,14 +139,16 @@ impl PolicyStore {
     /// Stores only what the first backup needs, and what cannot delete anything.
     pub async fn prepare(&self, request: &PolicyRequest) -> Result<()> {
         let source = Source::current(&self.place);
-        let mut plaintext = PolicySettings::default();
-        if request.requested.get(Flag::EncryptTo) == Some(NO_ENCRYPTION) {
-            plaintext.set(Flag::EncryptTo, NO_ENCRYPTION)?;
+        let mut needed = PolicySettings::default();
+        for (flag, off) in [(Flag::EncryptTo, NO_ENCRYPTION), (Flag::ObjectLockDays, "0")] {
+            if request.requested.get(flag) == Some(off) {
+                needed.set(flag, off)?;
+            }
         }
         self.update(|policy| {
             // After its first backup, a store would no longer show that no earlier rules exist.
             let is_new = policy.origin == Origin::New;
-            let requested = if is_new { &request.requested } else { &plaintext };
+            let requested = if is_new { &request.requested } else { &needed };
             policy.request(&source, requested, &request.kept);
         })
         .await
