@@ -22,10 +22,11 @@ const UNIT_DIRECTORIES: [&str; 4] = [
     "/lib/systemd/system",
 ];
 /// The starts of paths that do not last, or whose files take effect without the unit.
-const FORBIDDEN: [&str; 15] = [
+const FORBIDDEN: [&str; 16] = [
     "/boot/",
     "/dev/",
     "/etc/cron",
+    "/etc/kubernetes/manifests/",
     "/etc/ld.so",
     "/etc/pam.d/",
     "/etc/profile",
