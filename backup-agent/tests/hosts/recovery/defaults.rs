@@ -84,6 +84,12 @@ fn one_setup_and_one_recover_survive_the_loss_of_every_host() -> Result<()> {
     let mut site = Site::set_up()?;
     let policy = site.wait_for_agents()?;
     ensure!(policy["encrypt-to"].as_str().is_some_and(|key| key.starts_with("age1")), "{policy}");
+    // The backups have the private keys, although the service can read no more than any account.
+    site.lab.hosts[1].run(
+        "cd /proc/$(systemctl show --value --property MainPID quorate-backup-agent)
+         grep -x 'CapEff:.0*' status; grep '^Uid:.[1-9]' status
+         ! runuser --user quorate-backup cat /etc/kubernetes/pki/etcd/peer-key.pem",
+    )?;
     let keys = replicated_keys(&site.lab, 3)?;
     wait_for("a delta", || {
         site.lab.hosts[0].run("quorate backup status | grep 'Would lose  *nothing'")
