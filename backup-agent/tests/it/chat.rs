@@ -68,6 +68,8 @@ async fn the_service_reports_a_rejection_in_its_status() {
         .with("--endpoints", "http://127.0.0.1:1")
         .with("--spool-dir", text(directory.path()))
         .with("--notify-url-file", chat.url_file());
+    // The failure is held back for twice as long as an outage takes to be reported.
+    let agent = agent.with("--overdue-after", "3s").with("--lease-duration", "3s");
     let running = Observed::start(&agent, &YEARLY);
     running.until(|status| status["last_notification_error"].to_string().contains("400105")).await;
     running.assert_metrics(&["notification_failing 1"]).await;

@@ -16,6 +16,8 @@ use crate::support::{
 
 /// An outage is reported after 6 s, and a member that is down after 10 s.
 const QUICK: [&str; 2] = ["--overdue-after=1s", "--lease-duration=3s"];
+/// For an agent that starts beside a dead member, and spends seconds on connecting. That member is reported after 30 s.
+const PATIENT: [&str; 2] = ["--overdue-after=3s", "--lease-duration=3s"];
 /// Time for every agent to examine the cluster and to read the ledger a few times.
 const ECHO_TIME: Duration = Duration::from_secs(3);
 
@@ -155,13 +157,13 @@ async fn watching_a_healthy_cluster_writes_nothing() {
 #[ignore = "long"]
 async fn a_member_that_stays_down_is_reported_once() {
     let mut stage = Stage::start("3.7.4", 3).await;
-    let mut fleet = Fleet::beside_members(&stage, &QUICK).await;
+    let mut fleet = Fleet::beside_members(&stage, &PATIENT).await;
     // The active agent's own member.
     stage.cluster.kill(0);
     assert_shows(&fleet.text_of("member_down").await, &["m1 is dead", "Restart it"]);
     fleet.restart_all().await;
     assert_eq!(fleet.running[0].status()["role"], "standby");
-    sleep(Duration::from_secs(12)).await;
+    sleep(Duration::from_secs(35)).await;
     stage.cluster.restart(0).await;
     assert_shows(&fleet.text_of("member_recovered").await, &["m1 is running again"]);
     fleet.assert_heard(&["member_down", "member_recovered"]).await;
@@ -173,7 +175,7 @@ async fn the_only_agent_restarts_beside_a_dead_member_and_reports_no_outage() {
     let mut stage = Stage::start("3.7.4", 3).await;
     let spool = temp_dir();
     let agent = stage.store.with("--endpoints", &stage.cluster.members[0].client_url);
-    let mut fleet = Fleet::start([agent.with("--spool-dir", text(spool.path()))], &QUICK).await;
+    let mut fleet = Fleet::start([agent.with("--spool-dir", text(spool.path()))], &PATIENT).await;
     fleet.assert_heard(&[]).await;
     fleet.running[0].stop().await;
     stage.cluster.kill(0);
@@ -261,10 +263,13 @@ async fn certificates_that_will_soon_expire_are_reported_once() {
     let dir = temp_dir();
     let pki = Pki::new(&dir.path().join("pki")).expect("a CA");
     let plan = Plan { program: &server_binary("3.7.4"), members: 3, dir: dir.path(), extra: &[] };
-    let cluster = testbed::Cluster::start_tls(&plan, &pki).expect("etcd starts");
+    let mut cluster = testbed::Cluster::start_tls(&plan, &pki).expect("etcd starts");
     // All members use it, for clients and for peers.
     let server = Leaf { file: "server", ..Leaf::default() };
+    // A member that is still starting would exit if it read the new certificate with the old key.
+    cluster.kill(&[0, 1, 2]);
     pki.issue_for(&server, Duration::from_hours(10 * 24)).expect("a certificate");
+    cluster.start_again(&[0, 1, 2]);
     let own = pki.client("root").expect("a certificate");
     let agent = Agent::with_directory(&dir.path().join("store"))
         .with("--cacert", text(&pki.ca()))
