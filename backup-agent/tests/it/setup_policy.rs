@@ -133,8 +133,8 @@ impl Site {
         let mut last = Value::Null;
         // It prunes between two backups.
         for _ in 0..3 {
-            let status = running.until(|status| status["last_backup"]["id"] != last).await;
-            last = status["last_backup"]["id"].clone();
+            let status = running.until(|status| status["last_backup_id"] != last).await;
+            last = status["last_backup_id"].clone();
         }
         running.stop().await;
         assert!(!self.snapshots().is_subset(&known), "the agent took no backup");
