@@ -13,6 +13,8 @@ use tokio::sync::watch;
 
 /// Agents of other releases look for this text in the lease, so it must not change.
 const STARTING: &str = "the agent is starting";
+/// A standby that has just started has yet to see that the active agent lives.
+pub(super) const AWAITS_RENEWAL: &str = "waiting for the active agent to renew its lease";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -300,8 +302,9 @@ impl Status {
             || self.is_failing()
             || self.overdue.is_some()
             || self.store_outage.is_some();
-        !is_in_trouble
-            && (self.role == Role::Starting || self.is_reading_store || awaits_first_backup)
+        let awaits_renewal = self.standby_problem.as_deref() == Some(AWAITS_RENEWAL);
+        let is_waiting = self.is_reading_store || awaits_first_backup || awaits_renewal;
+        !is_in_trouble && (self.role == Role::Starting || is_waiting)
     }
 
     pub(super) fn is_failing(&self) -> bool {

@@ -27,7 +27,7 @@ use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
 use super::roster::Attendance;
 use super::state::{Daemon, DaemonOptions};
-use super::status_file::{DaemonState, Report, Role, Status, StatusFile};
+use super::status_file::{AWAITS_RENEWAL, DaemonState, Report, Role, Status, StatusFile};
 use super::{member_files, store_outage, watchdog};
 
 /// How long queued notifications may delay the exit after a signal.
@@ -270,7 +270,7 @@ fn mirror_active_agent(status: &mut Status, decision: &Decision, place: &Place) 
         }
         // After an outage, the agents compete for the lease again. That is no failure.
         (None, _) if status.ready => None,
-        (None, _) => Some("waiting for the active agent to renew its lease".to_owned()),
+        (None, _) => Some(AWAITS_RENEWAL.to_owned()),
     };
     *status = Status {
         role: Role::Standby,
