@@ -91,7 +91,12 @@ impl Earlier {
         related.filter(|timeline| !unbroken.contains(timeline)).find_map(|timeline| {
             let offer = Offer::of(catalogue, timeline, keys, None);
             let (since, until) = (offer.oldest_backup_at?, offer.restorable?.until);
-            Some(Self { timeline: selector(timeline), since, until })
+            // The period may span several timelines, and then only the cluster's ID selects all of it.
+            let cluster = cluster_of(timeline);
+            let spans = catalogue.unbroken_timelines(timeline).len() > 1
+                && catalogue.current_timeline(cluster) == Some(timeline);
+            let timeline = if spans { cluster.to_owned() } else { selector(timeline) };
+            Some(Self { timeline, since, until })
         })
     }
 }
