@@ -70,7 +70,8 @@ impl SshFlags {
 /// The `named` hosts, and then those of the other `members`, each once. This host is not among them.
 pub fn other_hosts(named: &[Destination], members: &[MemberFacts]) -> Vec<MemberHost> {
     let mut hosts = Vec::<MemberHost>::new();
-    let addresses = other_members(members);
+    let mut addresses = other_members(members);
+    addresses.sort_by(|left, right| left.label().cmp(right.label()));
     let listed = addresses.iter().filter_map(|address| address.login_host().parse().ok());
     for destination in named.iter().cloned().chain(listed) {
         let host = destination.host();

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use quorate_advice::{Flag, Hint};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::BackupError;
+use quorate_backup::format::encryption::PRIVATE_PREFIX;
 use quorate_context::{Menu, Ui};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Operator, Options, StoreChoice, Task, WalChoice, Wanted};
@@ -138,10 +139,23 @@ impl<'a> Dialogue<'a> {
     pub fn ask_identity(&mut self) -> Option<()> {
         let ui = self.ui();
         loop {
-            let answer = ui.ask_or_leave("File with the private key (Enter to quit)", None)?;
-            let path = typed_path(&answer);
-            self.typed_identity = Some(path.display().to_string());
-            match self.terminal.use_identity_file(path) {
+            let answer = ui.ask_secret("The private key, or its file (Enter to quit)")?;
+            let answer = quorate_input::tidy(&answer).value;
+            if ["", "q"].contains(&answer) {
+                return None;
+            }
+            // The key follows if both of the saved lines were pasted.
+            if answer.starts_with('#') && !answer.contains(PRIVATE_PREFIX) {
+                continue;
+            }
+            let pasted = answer.split_whitespace().find(|word| word.contains(PRIVATE_PREFIX));
+            let path = typed_path(answer);
+            self.typed_identity = pasted.is_none().then(|| path.display().to_string());
+            let used = match pasted {
+                Some(key) => self.terminal.use_pasted_key(key),
+                None => self.terminal.use_identity_file(path),
+            };
+            match used {
                 Ok(()) => break,
                 Err(error) => ui.note(error),
             }

@@ -12,17 +12,20 @@ use quorate_advice::text::printable;
 use quorate_advice::{Flag, GivenFlag, Person, Place};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
+use quorate_backup::cluster_policy::Policy;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::store::S3Options;
+use quorate_backup::system::spool::Spool;
 use quorate_client::{Config, Credentials};
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Ui};
 use quorate_control::ssh::Destination;
 use quorate_control::{Host, Hosts};
+use quorate_files::durable::write_atomic;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::{Access, Operator, Store, policy_after_recovery};
+use quorate_recovery::{Access, Operator, Store, keep_encrypting};
 
 use super::borrowed_store::{BorrowedStore, CHECK_TIMEOUT};
 use crate::cli::flags::OptionalStoreFlags;
@@ -51,6 +54,8 @@ pub struct Terminal {
     /// Set by `--yes`.
     is_confirmed: bool,
     typed_credentials: RefCell<Option<Credentials>>,
+    /// Has the file of a private key that was pasted, until the command ends.
+    pasted_key: RefCell<Option<Spool>>,
     hosts: RefCell<Option<Hosts>>,
     leases: LeaseWatch,
     /// What has been said, so that a new round of planning does not repeat it.
@@ -69,6 +74,7 @@ impl Terminal {
             borrowed: RefCell::default(),
             is_confirmed: yes,
             typed_credentials: RefCell::default(),
+            pasted_key: RefCell::default(),
             hosts: RefCell::default(),
             leases: LeaseWatch::default(),
             notified: RefCell::default(),
@@ -95,6 +101,16 @@ impl Terminal {
         if let Some(store) = &mut *self.store.borrow_mut() {
             store.set_identity_file(path);
         }
+        Ok(())
+    }
+
+    /// Fails unless it is a private key.
+    pub fn use_pasted_key(&self, key: &str) -> Result<()> {
+        let spool = Spool::open(&std::env::temp_dir())?;
+        let file = spool.path().join("identity");
+        write_atomic(&file, key.as_bytes()).map_err(BackupError::from)?;
+        self.use_identity_file(file)?;
+        self.pasted_key.replace(Some(spool));
         Ok(())
     }
 
@@ -141,8 +157,8 @@ impl Terminal {
         let catalogue = Catalogue::read(store.as_ref()).await?;
         if !catalogue.is_empty() {
             let keys = self.keys()?;
-            let policy =
-                policy_after_recovery(store.as_ref(), &catalogue, cluster_id, &keys).await?;
+            let mut policy = Policy::read(store.as_ref(), &catalogue, cluster_id).await?;
+            settings.restores_encryption = keep_encrypting(&mut policy, &catalogue, &keys)?;
             settings.includes_certificates =
                 catalogue.backups.iter().any(|backup| backup.included.is_some());
             settings.follow(&policy, &keys);

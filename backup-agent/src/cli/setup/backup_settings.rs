@@ -57,6 +57,9 @@ pub struct BackupSettings {
     /// The operator has just removed the webhook.
     #[serde(skip)]
     pub removes_webhook: bool,
+    /// The policy has turned encryption off, but the operator has given a private key. That is a request, and no stale setting.
+    #[serde(skip)]
+    pub restores_encryption: bool,
     /// The policy's public keys, if only the store vouches for some of them.
     #[serde(skip)]
     unconfirmed_keys: Vec<String>,
@@ -150,6 +153,7 @@ impl BackupSettings {
             variables,
             files,
             removes_webhook: false,
+            restores_encryption: false,
             unconfirmed_keys: Vec::new(),
             origin,
         }))
@@ -235,7 +239,7 @@ impl BackupSettings {
             .with(Flag::Yes)
             .with_value(Flag::Output, "json")
             .with(existing)
-            .with(Flag::CopiedSettings)
+            .with_if(!self.restores_encryption, Flag::CopiedSettings)
             .with_if(self.includes_certificates, Flag::IncludeCertificates)
             .with_if(self.removes_webhook, Flag::RemoveWebhook);
         let mut variables = self.variables.clone();

@@ -7,7 +7,7 @@ use std::path::Path;
 use quorate_advice::Flag;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::format::encryption::{KeyPair, Keys, NO_ENCRYPTION, Recipient};
+use quorate_backup::format::encryption::{KeyPair, Keys, NO_ENCRYPTION, PRIVATE_PREFIX, Recipient};
 use quorate_backup::system::secret::read_text;
 use quorate_context::Ui;
 use quorate_files::durable::write_atomic;
@@ -17,7 +17,6 @@ use crate::cli::flags::StoreFlags;
 
 /// The answer that generates a key.
 const NEW: &str = "new";
-const PRIVATE_PREFIX: &str = "AGE-SECRET-KEY-";
 
 pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     if dialogue.given.get(Flag::EncryptTo).is_some() {
@@ -166,6 +165,7 @@ fn generate(dialogue: &mut Dialogue) -> Result<()> {
     if !dialogue.is_dry_run {
         ui.note("Without this private key, nobody can restore the backups. Save both lines outside the cluster,");
         ui.note(format!("such as in a password manager:\n\n# public key: {public}\n{private}\n"));
+        ui.note("Each agent's host keeps a copy for the drills, which only root can read.");
         let question = "Paste the private key from where you saved it";
         loop {
             let pasted = ui.ask_secret(question).ok_or(BackupError::Cancelled)?;

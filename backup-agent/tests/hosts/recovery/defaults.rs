@@ -54,11 +54,13 @@ impl Site {
                 let shown = host.run("quorate backup status")?;
                 ensure!(shown.starts_with("OK") && !shown.contains("No agent"), "{shown}");
                 let status = host.run("quorate backup status --output json")?;
-                Ok(serde_json::from_str::<Value>(&status)?["cluster_id"].clone())
+                let status: Value = serde_json::from_str(&status)?;
+                let timeline = status["timeline"].as_str().and_then(|it| it.split_once('.'));
+                Ok(timeline.context("no timeline")?.0.to_owned())
             })?);
         }
         clusters.dedup();
-        let [Value::String(cluster)] = &clusters[..] else { anyhow::bail!("{clusters:?}") };
+        let [cluster] = &clusters[..] else { anyhow::bail!("{clusters:?}") };
         let file = self.lab.dir().join(format!("s3/backups/prod/{cluster}/policy.json"));
         Ok(serde_json::from_slice::<Value>(&fs::read(file)?)?["policy"]["settings"].clone())
     }
@@ -100,8 +102,10 @@ fn one_setup_and_one_recover_survive_the_loss_of_every_host() -> Result<()> {
         site.lab.replace_with_blank(host)?;
         site.lab.hosts[host].run(COPY_ETCD)?;
     }
-    fs::write(site.lab.hosts[1].path("/root/age.key"), &site.private_key)?;
-    talk(&site.lab, 1, &format!("recover {WAIT} --store {STORE}"), &[("private key", "age.key")])?;
+    let recover = format!("recover {WAIT} --store {STORE}");
+    let done = talk(&site.lab, 1, &recover, &[("private key", &site.private_key)])?;
+    ensure!(shown_key(&done.screen).is_none());
+    site.lab.hosts[1].run("! grep --recursive --files-with-matches AGE-SECRET-KEY /tmp")?;
 
     site.lab.wait_for_voters(&ALL)?;
     for host in ALL {
@@ -130,6 +134,10 @@ fn rolling_restarts_and_reboots_send_nothing() -> Result<()> {
         write_for(&site.lab, pause)?;
         site.lab.hosts[host].run("systemctl restart etcd")?;
         site.lab.wait_for_voters(&ALL)?;
+        let status =
+            "systemctl restart quorate-backup-agent; sleep 2; quorate backup status || true";
+        let shown = site.lab.hosts[host].run(status)?;
+        ensure!(!shown.contains("waiting for the active agent"), "{shown}");
     }
     for host in ALL {
         write_for(&site.lab, pause)?;

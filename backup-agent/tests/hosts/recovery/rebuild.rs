@@ -36,7 +36,7 @@ fn set_up_backups(lab: &Lab) -> Result<String> {
     );
     let questions = ["Region", "Access key", "Webhook URL"];
     let mut answers = Vec::from(questions.map(|question| (question, "")));
-    answers.extend([("to test restores", "no"), ("Save the settings", "yes")]);
+    answers.push(("Save the settings", "yes"));
     dialogue(&lab.hosts[0], 160, &setup, &answers, 0)?;
     Ok(identity.to_string().expose_secret().to_owned())
 }

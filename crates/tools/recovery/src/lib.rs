@@ -85,4 +85,4 @@ pub use sources::{Comparison, Origin, RecoverySource, Trust};
 pub use survivor::Tail;
 pub use text::{list, section};
 pub use undo::Undone;
-pub use unprotected::{MemberHost, Unprotected, policy_after_recovery, setup_everywhere};
+pub use unprotected::{MemberHost, Unprotected, keep_encrypting, setup_everywhere};

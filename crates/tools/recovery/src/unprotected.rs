@@ -4,7 +4,6 @@ use quorate_advice::{Call, Flag, Place};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::cluster_policy::{Encryption, Policy};
 use quorate_backup::format::encryption::Keys;
-use quorate_backup::store::SnapshotStore;
 use quorate_control::ssh::Destination;
 
 use crate::error::Result;
@@ -52,24 +51,19 @@ impl Unprotected {
     }
 }
 
-/// The policy for the backups that follow a recovery. Anybody who can write to the store can turn off encryption there.
-/// So if the store has encrypted backups, a command that has a private key keeps encrypting, unless its own settings say `none`.
-pub async fn policy_after_recovery(
-    store: &dyn SnapshotStore,
-    catalogue: &Catalogue,
-    cluster_id: &str,
-    keys: &Keys,
-) -> Result<Policy> {
-    let mut policy = Policy::read(store, catalogue, cluster_id).await?;
-    if policy.encryption() == Encryption::Off
+/// Adjusts the policy for the backups that follow a recovery, and returns whether it had to. Anybody who can write to the
+/// store can turn off encryption there. So if the store has encrypted backups, a command that has a private key keeps
+/// encrypting, unless its own settings say `none`.
+pub fn keep_encrypting(policy: &mut Policy, catalogue: &Catalogue, keys: &Keys) -> Result<bool> {
+    let is_suspect = policy.encryption() == Encryption::Off
         && keys.decrypts()
         && !keys.chooses_plaintext()
-        && catalogue.backups.iter().any(|backup| backup.snapshot.recipients().is_some())
-    {
+        && catalogue.backups.iter().any(|backup| backup.snapshot.recipients().is_some());
+    if is_suspect {
         let own = if keys.encrypts() { keys.recipients() } else { keys.identities() };
         policy.settings.set(Flag::EncryptTo, &own.join(","))?;
     }
-    Ok(policy)
+    Ok(is_suspect)
 }
 
 /// The next step for hosts without an agent. Unlike `setup` on each of them, it cannot make a second store.

@@ -17,6 +17,7 @@ use crate::system::secret::read_text;
 pub const KEY_ID_DIGITS: usize = 8;
 /// The value of `--encrypt-to` that chooses plaintext.
 pub const NO_ENCRYPTION: &str = "none";
+pub const PRIVATE_PREFIX: &str = "AGE-SECRET-KEY-";
 /// Public keys are truncated to this width, because post-quantum keys are 2,000 characters long.
 const KEY_WIDTH: usize = 62;
 
@@ -102,7 +103,7 @@ impl FromStr for Recipient {
 
     fn from_str(text: &str) -> Result<Self> {
         let text = text.trim();
-        if text.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
+        if text.to_ascii_uppercase().starts_with(PRIVATE_PREFIX) {
             return Ok(Self::Secret);
         }
         if text.eq_ignore_ascii_case(NO_ENCRYPTION) {

@@ -12,7 +12,7 @@ use quorate_advice::progress::report_step;
 use quorate_backup::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::takeover::{LogPosition, Takeover, TakeoverState};
-use quorate_backup::cluster_policy::Encryption;
+use quorate_backup::cluster_policy::{Encryption, Policy};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Source;
@@ -26,7 +26,7 @@ use crate::inventory::{Inventory, SurvivorFacts, id_text};
 use crate::journal::StepId;
 use crate::request::Succession;
 use crate::sources::{History, stored_revision, use_the_store};
-use crate::unprotected::policy_after_recovery;
+use crate::unprotected::keep_encrypting;
 use crate::workspace::Workspace;
 
 const RETAINED: &str = "the backup is kept until retention deletes it";
@@ -195,7 +195,8 @@ async fn options(
 ) -> Result<Option<BackupOptions>> {
     let spool_dir = workspace.directory.clone();
     let mut keys = workspace.keys.clone();
-    let policy = policy_after_recovery(store, catalogue, workspace.old_cluster_id(), &keys).await?;
+    let mut policy = Policy::read(store, catalogue, workspace.old_cluster_id()).await?;
+    keep_encrypting(&mut policy, catalogue, &keys)?;
     if let Encryption::Keys(known) = policy.encryption()
         && !keys.encrypts()
     {
