@@ -31,7 +31,7 @@ struct SetupFlags {
     /// Do not prompt. Needs --store on the first run, and --encrypt-to for a new S3 store
     #[arg(long, short)]
     yes: bool,
-    /// Check the cluster and the store, show the changes, and stop
+    /// Run the checks, show the changes, and stop
     #[arg(long)]
     dry_run: bool,
     /// Write the settings and take a backup, but do not start the service
