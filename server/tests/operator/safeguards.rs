@@ -182,9 +182,11 @@ async fn downgrade(caller: &Caller) -> Vec<String> {
     output.push(ask(2, "").await);
     output.push(ask(1, "3.5").await);
     output.push(ask(1, "3.6").await);
+    // Until the cluster's version has followed, the responses depend on the timing.
+    output.push(reach("3.6.0").await);
     output.push(ask(1, "3.6").await);
     output.push(ask(0, "3.6").await);
-    output.push(reach("3.6.0").await);
+    output.push(ask(1, "3.5").await);
     output.push(ask(0, "3.5").await);
     output.push(ask(2, "").await);
     output.push(reach("3.7.0").await);
