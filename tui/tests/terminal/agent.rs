@@ -31,8 +31,8 @@ fn terminal_is_restored_after_running_the_agent() {
     scene.press("y");
     scene.wait_for_all(&["finished (exit status: 0).", "Press Enter to return"]);
     scene.press("Enter");
-    scene.wait_until("the age of the backup", |screen| {
-        screen.contains("1 of 1 alive") && screen.contains("s old")
+    scene.wait_until("the backup", |screen| {
+        screen.contains("1 of 1 alive") && screen.contains("no loss")
     });
     // Switch screens, to check later that the dashboard returns to the same one.
     scene.press_for("9", "trial › events");
@@ -50,7 +50,7 @@ fn terminal_is_restored_after_running_the_agent() {
     scene.wait_for_all(&["trial › events", "WRITE", "1 of 1 alive"]);
     // Key presses reach the dashboard again, and its data still updates.
     scene.press_for("?", "help: events");
-    scene.press_for("Escape 1", "s old");
+    scene.press_for("Escape 1", "no loss");
     scene.press_for("q", "ended-with=0");
     scene.assert_clean(&settings);
     assert!(!scene.path("recovery").exists(), "the wizard left a work directory");
