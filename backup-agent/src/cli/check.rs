@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
@@ -26,9 +27,11 @@ use serde::Serialize;
 use super::flags::StoreFlags;
 use super::scope::NamedCluster;
 use super::{print, service};
-use crate::daemon::{ActiveAgent, Status};
+use crate::daemon::{ActiveAgent, Role, Status};
 
 const EXIT_NO_BACKUP: u8 = 4;
+const ELECTION_WAIT: Duration = Duration::from_secs(3);
+const ELECTION_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
 pub struct CheckCommand {
@@ -77,9 +80,8 @@ struct Report<'a> {
 }
 
 impl HealthFlags {
-    /// What this host's service reports, if it uses this store and does not do its work. It cannot say so in the lease if
-    /// it is a standby, or if the store rejects it.
-    fn failing_service(&self) -> Option<Status> {
+    /// What this host's service reports, if it runs and uses this store.
+    fn running_service(&self) -> Option<Status> {
         let (_, service) = service::read_any().ok()?;
         let stores: StoreList = service.environment.get(&Flag::Store.variable())?.parse().ok()?;
         let is_ours = stores
@@ -89,8 +91,22 @@ impl HealthFlags {
             .eq(self.store.describe().split(", "));
         let status = service::status(&service)?;
         let is_running = service::on_host(&format!("/proc/{}", status.pid)).exists();
-        let fails = !status.ready && !status.starting && !status.is_problem_in_store;
-        if is_ours && is_running && fails { Some(status) } else { None }
+        (is_ours && is_running).then_some(status)
+    }
+
+    /// The same, if it does not do its work. It cannot say so in the lease if it is a standby, or if the store rejects it.
+    fn failing_service(&self) -> Option<Status> {
+        self.running_service().filter(|it| !it.ready && !it.starting && !it.is_problem_in_store)
+    }
+
+    /// Just after a restart, the store still says that this host's agent has stopped.
+    async fn wait_for_election(&self) {
+        let end = Instant::now() + ELECTION_WAIT;
+        while self.running_service().is_some_and(|status| status.role == Role::Starting)
+            && Instant::now() < end
+        {
+            tokio::time::sleep(ELECTION_POLL).await;
+        }
     }
 
     /// The active agent as its lease shows it, and with what only this host knows.
@@ -133,6 +149,7 @@ impl HealthFlags {
         connection: Option<&Connection>,
         place: &Place,
     ) -> Result<Assessment> {
+        self.wait_for_election().await;
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         if connection.is_some_and(uses_service)
