@@ -162,7 +162,8 @@ async fn a_member_that_stays_down_is_reported_once() {
     stage.cluster.kill(0);
     assert_shows(&fleet.text_of("member_down").await, &["m1 is dead", "Restart it"]);
     fleet.restart_all().await;
-    assert_eq!(fleet.running[0].status()["role"], "standby");
+    // It may hold the lease for a moment while the others restart.
+    fleet.running[0].until(|it| it["role"] == "standby").await;
     sleep(Duration::from_secs(35)).await;
     stage.cluster.restart(0).await;
     assert_shows(&fleet.text_of("member_recovered").await, &["m1 is running again"]);

@@ -126,8 +126,8 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     ensure!(shown.contains("on node1, with node2's settings") && !shown.contains("backup setup"));
     lab.hosts[0].run("systemctl is-active quorate-backup-agent")?;
     lab.hosts[0].run("! grep -rqsx secret /tmp /var/lib/quorate-recovery/work")?;
-    let plan = as_operator(&lab.hosts[0], &format!("{script} --undo --dry-run"), &[SUDO], 0)?;
-    ensure!(plan.contains("using the backup store of node2"));
+    let plan = as_operator(&lab.hosts[0], &format!("{script} --undo --dry-run"), &[], 0)?;
+    ensure!(plan.contains("using the settings of quorate-backup-agent.service"));
     wait_for("the agent of node2 to follow", || {
         lab.hosts[1].run("quorate backup status | grep 'Next backup.*by node2'")
     })?;
