@@ -45,10 +45,11 @@ impl Daemon {
     ) -> Result<()> {
         let store = reloader.current().store.describe();
         tracing::info!(schedule = %options.rules.schedule.expression(), %store, "agent started");
+        // Once systemd reports the start, the status file must be this process's.
+        status.update_if_changed(|status| status.cadence = options.cadence());
         if let Err(error) = manager.ready("waiting") {
             tracing::warn!(%error, "cannot notify the service manager");
         }
-        status.update_if_changed(|status| status.cadence = options.cadence());
         let (mut helpers, mut election) = (JoinSet::new(), JoinSet::new());
         let resign = CancellationToken::new();
         // With `--runs`, skip the election. As a standby, the agent would never complete its runs and so would never
