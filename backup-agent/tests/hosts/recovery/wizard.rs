@@ -94,6 +94,11 @@ fn a_blank_host_is_asked_for_its_store() -> Result<()> {
     ensure!(shown.contains("No host has usable data") && !shown.contains("Cannot continue"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
 
+    // The undo would get the store's keys from the agent that the recovery has set up.
+    host.run(
+        "systemctl is-active quorate-backup-agent; systemctl disable --now quorate-backup-agent 2>&1
+         rm -r /etc/default/quorate-backup-agent /etc/systemd/system/quorate-backup-agent.service.d",
+    )?;
     let shown = dialogue(host, 160, &format!("{recover} --undo"), &access, 0)?.screen;
     ensure!(shown.contains("The recovery is rolled back") && !shown.contains("cannot record"));
     Ok(())
