@@ -322,8 +322,11 @@ impl Daemon {
         self.last_run_at = catalogue.last_success(self.timeline.as_deref());
         let timeline = self.timeline.as_deref().filter(|_| self.options.rules.drills.is_some());
         let proved = timeline.and_then(|timeline| catalogue.last_drill(timeline));
+        let last = self.timeline.as_deref().and_then(|id| catalogue.newest_of(id));
+        let last = last.filter(|backup| Some(backup.started_at) == self.last_run_at);
         self.status.update(|status| {
             status.last_success_at = self.last_run_at;
+            status.last_backup_id = last.map(|backup| backup.id.to_string());
             status.last_proved_at = proved.map(|proved| proved.at);
         });
         self.report_health(&catalogue).await;
