@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 
 /// A process that is younger than this may be about to exit again.
 const START_TIME: SignedDuration = SignedDuration::from_secs(8);
+/// How long the last lines of a process may take to reach its log.
+const LOG_DELAY: SignedDuration = SignedDuration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A longer log line is cut, so that the fix stays on the screen.
@@ -280,20 +282,34 @@ fn peers(member: &Installation, stored: Vec<Member>) -> Vec<Peer> {
     known.into_iter().filter_map(peer).collect()
 }
 
-/// In a crash loop, the process may be running just now. Waits for such a process to exit or to become ready.
+/// In a crash loop, the process may be running just now, or have just exited. Waits until its log shows the outcome.
 fn settled_attempt(member: &Installation, since: Timestamp) -> Attempt {
     let began = Instant::now();
     loop {
-        let (attempt, now) = (last_attempt(member, since), Timestamp::now());
-        let log = Log::of(&attempt, now);
-        let is_starting = attempt.ending == Ending::Running
-            && attempt.started.is_some_and(|at| now.duration_since(at) < START_TIME)
-            && log.ready_at.is_none()
-            && log.exit().is_none();
-        if !is_starting || began.elapsed() > START_TIME.unsigned_abs() {
+        let attempt = last_attempt(member, since);
+        if began.elapsed() >= patience(&attempt, Timestamp::now()).unsigned_abs() {
             return attempt;
         }
         std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// How long it is worth waiting for more of an attempt's log.
+fn patience(attempt: &Attempt, now: Timestamp) -> SignedDuration {
+    let log = Log::of(attempt, now);
+    let exit = log.exit();
+    let is_within =
+        |limit, at: Option<Timestamp>| at.is_some_and(|at| now.duration_since(at) < limit);
+    let last_line = attempt.log.iter().flatten().last().map(|line| line.at);
+    let is_starting =
+        is_within(START_TIME, attempt.started) && log.ready_at.is_none() && exit.is_none();
+    // The supervisor's state and the log are read one after the other. The log may lag, or already have the next attempt.
+    let may_lack_lines =
+        is_within(LOG_DELAY, last_line) && exit.is_none_or(|clue| clue.reason.is_none());
+    match attempt.ending {
+        Ending::Running if is_starting => START_TIME,
+        Ending::Failed(_) | Ending::Unknown if may_lack_lines => LOG_DELAY,
+        _ => SignedDuration::ZERO,
     }
 }
 
@@ -344,4 +360,30 @@ fn unchecked(member: &Installation, attempt: &Attempt, tls: &Checker<'_>) -> Vec
             .then(|| "its settings (its start command is not understood)".to_owned()),
     ];
     gaps.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::installation::{LogLine, Writer};
+
+    #[test]
+    fn a_fresh_failure_waits_for_the_line_that_explains_it() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let wait = |text: &str, now| {
+            let line = LogLine { at: at(100), writer: Writer::Process, text: text.to_owned() };
+            let attempt = Attempt {
+                ending: Ending::Failed("exit status 1".to_owned()),
+                started: Some(line.at),
+                source: String::new(),
+                log: Ok(vec![line]),
+            };
+            patience(&attempt, at(now))
+        };
+        let start = r#"{"level":"info","msg":"starting an etcd server"}"#;
+        let fatal = r#"{"level":"fatal","msg":"member 1 has already been bootstrapped"}"#;
+        assert_eq!(wait(start, 101), LOG_DELAY);
+        assert_eq!(wait(start, 103), SignedDuration::ZERO);
+        assert_eq!(wait(fatal, 101), SignedDuration::ZERO);
+    }
 }
