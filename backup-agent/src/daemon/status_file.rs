@@ -13,8 +13,6 @@ use tokio::sync::watch;
 
 /// Agents of other releases look for this text in the lease, so it must not change.
 const STARTING: &str = "the agent is starting";
-/// A standby that has just started has yet to see that the active agent lives.
-pub(super) const AWAITS_RENEWAL: &str = "waiting for the active agent to renew its lease";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -167,6 +165,9 @@ pub struct Status {
     pub active_agent: Option<String>,
     #[serde(skip)]
     pub standby_problem: Option<String>,
+    /// This standby has just started, and has yet to see that the active agent lives.
+    #[serde(skip)]
+    pub awaits_first_renewal: bool,
     pub lease_error: Option<String>,
     /// Why this agent cannot follow the cluster's policy.
     #[serde(skip)]
@@ -302,7 +303,7 @@ impl Status {
             || self.is_failing()
             || self.overdue.is_some()
             || self.store_outage.is_some();
-        let awaits_renewal = self.standby_problem.as_deref() == Some(AWAITS_RENEWAL);
+        let awaits_renewal = self.role == Role::Standby && self.awaits_first_renewal;
         let is_waiting = self.is_reading_store || awaits_first_backup || awaits_renewal;
         !is_in_trouble && (self.role == Role::Starting || is_waiting)
     }

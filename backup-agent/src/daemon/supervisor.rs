@@ -27,7 +27,7 @@ use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
 use super::roster::Attendance;
 use super::state::{Daemon, DaemonOptions};
-use super::status_file::{AWAITS_RENEWAL, DaemonState, Report, Role, Status, StatusFile};
+use super::status_file::{DaemonState, Report, Role, Status, StatusFile};
 use super::{member_files, store_outage, watchdog};
 
 /// How long queued notifications may delay the exit after a signal.
@@ -155,7 +155,9 @@ impl Daemon {
     /// Mirrors the active agent's report until this agent has to work.
     async fn stand_by(&mut self) {
         self.watchdog_deadline.send_replace(None);
-        let (mut starting_since, mut had_mismatch) = (None, false);
+        let mut standby_since = None;
+        let mut starting_since = None;
+        let mut had_mismatch = false;
         loop {
             let decision = self.decisions.borrow_and_update().clone();
             if decision.role.is_working() {
@@ -193,9 +195,13 @@ impl Daemon {
                 starting_since = starting.map(|_| starting_since.unwrap_or(decision.at));
                 let is_restart =
                     starting_since.is_some_and(|at| at.elapsed() < self.options.lease_duration);
+                let is_early = standby_since.get_or_insert(decision.at).elapsed()
+                    < self.options.lease_duration;
                 self.status.update_if_changed(|status| {
                     if !(is_restart && status.ready && status.role == Role::Standby) {
+                        let is_new = status.starting && is_early;
                         mirror_active_agent(status, &decision, &self.options.place);
+                        status.awaits_first_renewal = is_new && is_unproven(&decision);
                     }
                 });
             }
@@ -218,6 +224,15 @@ async fn track_role(
         }
         status.update_if_changed(|status| (status.role, status.lease_error) = (role, error));
     }
+}
+
+/// Whether a standby knows nothing against the active agent, but has not seen it renew the lease either.
+fn is_unproven(decision: &Decision) -> bool {
+    let is_well = |report: &Report| report.is_ready() || report.is_starting();
+    !decision.is_renewed
+        && decision.error.is_none()
+        && decision.mismatch.is_none()
+        && decision.holder.as_ref().is_none_or(|lease| is_well(&lease.report))
 }
 
 /// An error if the active agent backs up another cluster than the one that this standby reaches.
@@ -271,7 +286,7 @@ fn mirror_active_agent(status: &mut Status, decision: &Decision, place: &Place) 
         }
         // After an outage, the agents compete for the lease again. That is no failure.
         (None, _) if status.ready => None,
-        (None, _) => Some(AWAITS_RENEWAL.to_owned()),
+        (None, _) => Some("waiting for the active agent to renew its lease".to_owned()),
     };
     *status = Status {
         role: Role::Standby,
@@ -321,5 +336,18 @@ mod tests {
             status.standby_problem.is_some()
         };
         assert_eq!([true, false].map(has_problem), [false, true]);
+    }
+
+    #[test]
+    fn a_known_fault_is_not_taken_for_a_start() {
+        let standby = |problem: Option<&str>| {
+            let mut lease = Box::<Lease>::default();
+            lease.report.problem = problem.map(str::to_owned);
+            Decision { holder: Some(lease), ..Decision::new(Role::Standby) }
+        };
+        assert!(is_unproven(&standby(None)));
+        assert!(!is_unproven(&standby(Some("the last backup failed"))));
+        assert!(!is_unproven(&Decision { error: Some("denied".into()), ..standby(None) }));
+        assert!(!is_unproven(&Decision { is_renewed: true, ..standby(None) }));
     }
 }
