@@ -82,7 +82,7 @@ impl Action {
                 settings::revert(id, member, &changes)?;
                 json!(format!("{} has its old settings again", member.name()))
             }
-            Self::Release => json!(supervisor::unblock(member, member.was_started)?),
+            Self::Release => json!(supervisor::release(member)?),
         })
     }
 }

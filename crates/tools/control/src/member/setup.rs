@@ -25,6 +25,9 @@ pub struct MemberSetup {
     pub launcher: Option<String>,
     /// Its supervisor was running it, or trying to.
     pub was_started: bool,
+    /// A rebuild had installed it, and was keeping it stopped until it has data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_held: bool,
     /// If it would not start at boot, the command that changes that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enable_command: Option<String>,
@@ -47,6 +50,7 @@ impl MemberSetup {
             container: None,
             launcher: None,
             was_started: true,
+            was_held: false,
             enable_command: None,
             external_url: None,
             is_unexposed: false,

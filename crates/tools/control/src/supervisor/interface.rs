@@ -71,6 +71,8 @@ impl Commands {
 pub struct Observed {
     /// Whether the supervisor was running the member, or trying to.
     pub was_started: bool,
+    /// Whether a rebuild had installed it, and was keeping it stopped until it has data.
+    pub was_held: bool,
     /// If the member would not start at boot, the command that changes that.
     pub enable_command: Option<String>,
     /// A file that [`Supervisor::edit`] may change, although it may hold no setting yet.

@@ -15,5 +15,5 @@ pub(crate) mod systemd;
 mod unit;
 
 pub use interface::{Commands, Observed, Supervisor};
-pub use select::{check_stopped, stop, unblock};
+pub use select::{check_stopped, release, stop, unblock};
 pub use systemd::{enable_stopped, is_started as is_unit_started, write_hold};

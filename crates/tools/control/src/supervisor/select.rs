@@ -41,6 +41,7 @@ impl MemberSetup {
         setup.is_mount_point = is_mount_point(&setup.real_data_dir);
         let observed = setup.supervisor().observe()?;
         setup.was_started = observed.was_started;
+        setup.was_held = observed.was_held;
         setup.container = observed.container;
         setup.launcher = observed.launcher;
         setup.enable_command = observed.enable_command;
@@ -130,6 +131,16 @@ pub fn check_stopped(member: &MemberSetup) -> Result<()> {
         "Its data has not been touched. Stop whatever starts it, such as a supervisor or a loop in \
          a script, and then the member. Then run this command again.",
     ))
+}
+
+/// Returns the member to the state in which it was found. Without its hold, one that a rebuild has installed would found an
+/// empty cluster at the next boot.
+pub fn release(member: &MemberSetup) -> Result<String> {
+    if member.was_held && !member.was_started {
+        state::clear_hold()?;
+        return Ok(format!("{} stays stopped until a recovery starts it", member.name()));
+    }
+    unblock(member, member.was_started)
 }
 
 /// Reverses `stop`: lets the member run again, and starts it if `should_start` is set.

@@ -86,6 +86,7 @@ impl Supervisor for Unit<'_> {
         Ok(Observed {
             container,
             was_started: is_started(self.unit)?,
+            was_held: hold_path(self.unit).exists(),
             enable_command: if is_disabled {
                 quorate_advice::Supervisor::unit(self.unit).enable_command()
             } else {
