@@ -96,7 +96,7 @@ impl MembersFile {
     }
 
     fn write(&self, known: &Known) -> quorate_backup::error::Result<()> {
-        if known.others.is_empty() {
+        if *known == Known::default() {
             return Ok(remove(&self.path)?);
         }
         self.path.parent().map(create_private_dir).transpose()?;

@@ -222,6 +222,20 @@ async fn a_cluster_whose_only_member_is_down_is_reported_once() {
     fleet.assert_heard(&["no_quorum", "quorum_recovered"]).await;
 }
 
+/// As after a power cut.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn an_agent_that_restarts_without_the_only_member_reports_the_outage() {
+    let Stage { cluster, agent, .. } = &mut Stage::start("3.7.4", 1).await;
+    let spool = temp_dir();
+    let mut fleet = Fleet::start([agent.with("--spool-dir", text(spool.path()))], &QUICK).await;
+    fleet.assert_heard(&[]).await;
+    fleet.running[0].stop().await;
+    cluster.kill(0);
+    fleet.running[0] = Observed::start(&fleet.agents[0], &fleet.flags);
+    fleet.text_of("no_quorum").await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_lost_quorum_is_reported_while_the_store_is_unusable() {
