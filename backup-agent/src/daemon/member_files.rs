@@ -11,7 +11,7 @@ use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::format::member_files::{MemberFiles, member_object};
 use quorate_backup::store::{SnapshotStore, replicas};
-use quorate_net::is_loopback;
+use quorate_net::{is_local, is_loopback};
 use tokio::sync::watch;
 
 use super::policy::Follower;
@@ -79,14 +79,19 @@ impl Stored {
         let Ok(survey) = Box::pin(StatusSurvey::make(&connections.client)).await else {
             return Ok(false);
         };
-        let own = members.iter().find_map(|files| Some((files, listed(files, &survey)?)));
-        let Some(((files, member), state)) = own.zip(survey.states.first()) else {
-            return Ok(false);
-        };
-        let object = member_object(&state.cluster_id.to_string(), &member.id);
+        // It may have to resolve host names.
+        let found = tokio::task::spawn_blocking(move || {
+            let cluster_id = survey.states.first()?.cluster_id.to_string();
+            members.into_iter().find_map(|files| {
+                Some((member_object(&cluster_id, &listed(&files, &survey)?.id), files))
+            })
+        });
+        let found = found.await.map_err(|error| error.to_string())?;
+        let (object, files) =
+            &found.ok_or("the cluster lists no member with its name and peer URL")?;
         let mut outcome = Ok(true);
         for replica in replicas(&connections.store) {
-            if let Err(error) = self.put(replica.store.as_ref(), &object, files, keys).await {
+            if let Err(error) = self.put(replica.store.as_ref(), object, files, keys).await {
                 outcome = Err(error);
             }
         }
@@ -118,11 +123,12 @@ impl Stored {
 /// Members on different hosts can have the same default name and loopback URLs.
 fn listed<'a>(files: &MemberFiles, survey: &'a StatusSurvey) -> Option<&'a MemberFacts> {
     survey.members.iter().find(|member| {
-        let mut states = survey.states.iter();
-        let is_reached_locally = states
-            .any(|state| state.member_id == member.member_id().0 && is_loopback(&state.endpoint));
+        let is_reached_locally = || {
+            let mut states = survey.states.iter();
+            states.any(|state| state.member_id == member.member_id().0 && is_local(&state.endpoint))
+        };
         let is_own = |url: &String| {
-            files.peer_urls.contains(url) && (is_reached_locally || !is_loopback(url))
+            files.peer_urls.contains(url) && (!is_loopback(url) || is_reached_locally())
         };
         member.name == files.name && member.peer_urls.iter().any(is_own)
     })

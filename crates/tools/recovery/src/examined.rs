@@ -53,7 +53,7 @@ pub fn member_of<'a>(
                      moved its manifest away, move it back. ",
                 )
                 .code(Call::new(["ctl", "detect"]).elsewhere())
-                .then(" shows what is found. If the backups are encrypted, ")
+                .then(" shows what is found. If systemd ran the member and the backups are encrypted, ")
                 .code(Call::new(["recover"]).as_root().elsewhere())
                 .then(" on a blank host can install the member from them."),
             },

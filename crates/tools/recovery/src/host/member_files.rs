@@ -12,7 +12,7 @@ use quorate_control::supervisor::{enable_stopped, write_hold};
 use quorate_etcd_files::datadir::DataDir;
 use quorate_files::durable::{create_private_dir, set_mode, write_atomic};
 use quorate_host::installation::{Accounts, Installation, Owner, member_certificates};
-use quorate_net::is_local;
+use quorate_net::{is_local, is_loopback};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{RecoveryError, Result};
@@ -69,8 +69,16 @@ pub fn inspect(files: &MemberFiles) -> Result<Needs> {
     };
     let has_data = files.directories.iter().any(|directory| directory.join("member").exists());
     let installed = detect_members().installations;
-    let is_same =
-        |own: &&Installation| own.peer_urls.iter().any(|url| files.peer_urls.contains(url));
+    let differs = |file: &&MemberFile| {
+        !is_missing(&file.path)
+            && fs::read(&file.path).ok().as_deref() != Some(file.text.as_bytes())
+    };
+    let has_settings =
+        missing(&files.settings).is_empty() && !files.settings.iter().any(|file| differs(&file));
+    let is_same = |own: &&Installation| {
+        own.peer_urls.iter().any(|url| files.peer_urls.contains(url))
+            && (has_settings || !may_be_unconfigured(own))
+    };
     if let Some(own) = installed.iter().find(is_same) {
         let new = if lacks_certificates(own) { missing(&files.certificates) } else { Vec::new() };
         return Ok(Needs {
@@ -84,10 +92,6 @@ pub fn inspect(files: &MemberFiles) -> Result<Needs> {
     if let Some(other) = installed.iter().find(is_obstacle) {
         return Err(refusal(format!("it has another member: {other}")));
     }
-    let differs = |file: &&MemberFile| {
-        !is_missing(&file.path)
-            && fs::read(&file.path).ok().as_deref() != Some(file.text.as_bytes())
-    };
     Ok(Needs {
         new: [missing(&files.settings), missing(&files.certificates)].concat(),
         replaced: files.files().filter(differs).map(|file| file.path.clone()).collect(),
@@ -101,8 +105,13 @@ pub fn inspect(files: &MemberFiles) -> Result<Needs> {
     })
 }
 
+/// A cluster of one member may have the same default peer URL, so that does not show whose settings these are.
+pub fn may_be_unconfigured(member: &Installation) -> bool {
+    member.peer_urls.iter().all(|url| is_loopback(url)) && !has_keys(member)
+}
+
 /// A package starts its member when it is installed, so that one has data, but no keys. Unreadable data may have some.
-pub fn has_keys(member: &Installation) -> bool {
+fn has_keys(member: &Installation) -> bool {
     let data_dir = DataDir::new(&member.data_dir, member.wal_dir.as_deref());
     data_dir.member().exists()
         && !read_live(&data_dir).is_ok_and(|(facts, _)| is_empty(&data_dir, &facts))

@@ -20,7 +20,7 @@ pub use changes::{
 pub use data::{
     MemberData, StagedRestore, discard_if_empty, kept_data_dir, kept_path, undone_path,
 };
-pub use member_files::{Needs, has_keys, lacks_certificates};
+pub use member_files::{Needs, lacks_certificates, may_be_unconfigured};
 pub use operation::{DataAction, Operation};
 pub use own_command::{CommandError, CommandOutput, OwnCommand};
 pub use space::{

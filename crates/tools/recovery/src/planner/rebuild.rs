@@ -14,7 +14,7 @@ use quorate_observe::member_address::{Address, ListedBy};
 
 use super::survey::best_backup;
 use crate::error::{RecoveryError, Result};
-use crate::host::{has_keys, lacks_certificates};
+use crate::host::{lacks_certificates, may_be_unconfigured};
 use crate::operator::Operator;
 use crate::options::Options;
 
@@ -36,13 +36,13 @@ pub enum Found {
 
 /// False if this host has a member that can be recovered as it is. It does not read the store.
 pub fn may_be_needed() -> bool {
-    let is_unfit = |own: &Installation| {
-        let is_default = own.peer_urls.iter().all(|url| is_loopback(url));
-        lacks_certificates(own) || (is_default && !has_keys(own))
-    };
     rustix::process::geteuid().is_root()
         && host_root() == Path::new("/")
         && detect_members().installations.iter().all(is_unfit)
+}
+
+fn is_unfit(member: &Installation) -> bool {
+    lacks_certificates(member) || may_be_unconfigured(member)
 }
 
 pub async fn find(options: &Options, operator: &dyn Operator) -> Result<Found> {
@@ -91,7 +91,7 @@ pub async fn find(options: &Options, operator: &dyn Operator) -> Result<Found> {
         ));
     }
     let is_ready = |found: &Installation| {
-        found.peer_urls.iter().any(|url| own.peer_urls.contains(url)) && !lacks_certificates(found)
+        found.peer_urls.iter().any(|url| own.peer_urls.contains(url)) && !is_unfit(found)
     };
     if installed.iter().any(is_ready) {
         return Ok(Found::Nothing);
