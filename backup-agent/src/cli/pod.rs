@@ -1,16 +1,21 @@
 //! `pod`: the commands that the Helm chart and `kubectl quorate` run.
 
+use std::path::Path;
+use std::{fs, io};
+
 use clap::Subcommand;
 use quorate_backup::catalogue::BackupSelector;
+use quorate_backup::error::BackupError;
 use quorate_backup::resolve::Target;
 use quorate_context::Context;
+use quorate_host::installation::DRILL_SERVER_DIR;
 use quorate_recovery::chart::{Pod, Release};
 use quorate_recovery::error::Result;
 
 use super::flags::OptionalStoreFlags;
 use super::plugin::PluginCommand;
 use super::recover::PodOperation;
-use super::run::DefragFlags;
+use super::run::{DefragFlags, stop_on_signal};
 use super::setup::PolicyCommand;
 use crate::pod::{self, InitialData, Proposal};
 
@@ -54,6 +59,15 @@ pub enum PodCommand {
     },
     /// Read or change the backup policy, for `kubectl quorate backup setup`
     Policy(Box<PolicyCommand>),
+    /// Copy a program of this container's image to the DaemonSet's volume for drills
+    Share {
+        program: String,
+        /// The copy's file name
+        name: String,
+        /// Keep running afterwards, as a container must
+        #[arg(long)]
+        stay: bool,
+    },
     #[command(flatten)]
     Recovery(PodOperation),
     #[command(flatten)]
@@ -83,6 +97,14 @@ impl PodCommand {
             Self::Recovery(operation) => operation.run(&context.ui).await,
             Self::Policy(command) => Ok(Box::pin(command.run(context)).await?),
             Self::Plugin(command) => Ok(command.run(&context.ui)?),
+            Self::Share { program, name, stay } => {
+                let stop = stop_on_signal()?;
+                share(&program, &name).map_err(BackupError::io("copy", Path::new(&program)))?;
+                if stay {
+                    stop.cancelled().await;
+                }
+                Ok(())
+            }
             Self::Watch => pod::watch(&Pod::current()?, place).await,
             Self::Settle { replicas, store } => {
                 let directories = Vec::from_iter(store.directories());
@@ -99,4 +121,13 @@ impl PodCommand {
             }
         }
     }
+}
+
+/// The copy appears whole, and replaces one that is running.
+fn share(program: &str, name: &str) -> io::Result<()> {
+    let original = which::which(program).map_err(io::Error::other)?;
+    let copy = Path::new(DRILL_SERVER_DIR).join(name);
+    let partial = copy.with_extension("partial");
+    fs::copy(original, &partial)?;
+    fs::rename(partial, copy)
 }

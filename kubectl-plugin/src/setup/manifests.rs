@@ -8,6 +8,7 @@ use quorate_context::{Error, Result};
 use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
 
+use super::drill_server;
 use crate::credentials::tls_paths;
 use crate::discovery::Cluster;
 use crate::kubectl::{Kubectl, items, text};
@@ -28,6 +29,7 @@ pub struct Manifests {
     pub daemon_set: Value,
     /// Whether the cluster has the Secret, and the DaemonSet.
     pub are_installed: [bool; 2],
+    member: Pod,
 }
 
 impl Manifests {
@@ -51,6 +53,7 @@ impl Manifests {
             secret: without_state(secret),
             daemon_set: without_state(daemon_set),
             are_installed,
+            member: cluster.pods[0].clone(),
         })
     }
 
@@ -98,6 +101,15 @@ impl Manifests {
         if answers.variables.contains_key(INCLUDE) {
             self.mount(&answers.included);
         }
+        if answers.drills {
+            drill_server::add(&mut self.daemon_set["spec"]["template"], &self.member);
+        } else {
+            self.remove_drill_server();
+        }
+    }
+
+    pub fn remove_drill_server(&mut self) {
+        drill_server::remove(&mut self.daemon_set["spec"]["template"]);
     }
 
     pub fn set_included(&mut self, paths: &[&str]) {

@@ -9,6 +9,7 @@ use quorate_context::{Error, Result};
 use quorate_host::installation::{PolicyStep, SetupAnswers};
 use serde_json::{Value, json};
 
+use super::drill_server;
 use super::manifests::{Manifests, NAME};
 use crate::kubectl::{Kubectl, Temporary, cannot_run, items, text};
 use crate::pod::idle_command;
@@ -17,6 +18,7 @@ use crate::recover::sidecar::EXITED;
 /// Of the pod and its Secret. It is fixed, so that the next run removes what a killed one has left.
 const TRIAL: &str = "quorate-backup-agent-setup";
 const START_WAIT: Duration = Duration::from_secs(300);
+const COPY_WAIT: Duration = Duration::from_secs(60);
 /// Longer than a backup, its check and a drill may take.
 const LIFETIME_SECONDS: u32 = 3 * 3600;
 /// The agent's exit code if a precondition does not hold, such as enough space.
@@ -134,6 +136,12 @@ async fn prove(
     let proof = if answers.verifies { " and verified" } else { ", and was read back" };
     ui.print(format!("  ✓ backup {} is stored{proof}", printable(id.as_bytes())));
     if answers.drills {
+        if !wait_for_drill_server(kubectl).await? {
+            manifests.remove_drill_server();
+            ui.print(
+                "! Drills will use quorate-server: the pod cannot run a copy of the members' etcd.",
+            );
+        }
         match exec(kubectl, &["drill", id]).await {
             Ok(_) => ui.print("  ✓ a test restore passed"),
             Err(error) if !answers.needs_drill && error.code == REFUSED => {
@@ -143,6 +151,20 @@ async fn prove(
         }
     }
     Ok(())
+}
+
+/// False if the node does not allow it, such as with volumes that are mounted `noexec`.
+async fn wait_for_drill_server(kubectl: &Kubectl) -> Result<bool> {
+    let deadline = Instant::now() + COPY_WAIT;
+    while exec(kubectl, &["pod", "existing", &drill_server::path()]).await?.is_empty() {
+        if drill_server::has_failed(&kubectl.get(&["pod", TRIAL]).await?)
+            || Instant::now() > deadline
+        {
+            return Ok(false);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Ok(true)
 }
 
 /// `latest` is no substitute, because it may be the running agent's backup, which proves nothing about the new settings.

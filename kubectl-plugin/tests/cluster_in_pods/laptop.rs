@@ -29,6 +29,8 @@ fn a_deleted_namespace_comes_back_with_one_command() -> Result<()> {
     set_up(&laptop).inspect_err(|_| laptop.print_state())?;
     expect(&laptop, "kubectl quorate backup status", 0, "passed")?;
     expect(&laptop, "kubectl quorate doctor -v", 0, "the last backup is")?;
+    let drill = "kubectl quorate backup drill --output json | grep server_version";
+    wait_for("a drill with etcd", || expect(&laptop, drill, 0, "\"3.6."))?;
 
     shop.kubectl("rollout status deployment/web --timeout=3m")?;
     // No backup has it.

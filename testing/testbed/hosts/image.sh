@@ -2,6 +2,7 @@
 # Usage: image.sh NAME:TAG ARCHIVE PROGRAM [ARGUMENT]. Writes a container image that runs one
 # program as root, in the format of `docker save`. If IMAGE_ROOT is set, the image starts from that
 # directory, which is consumed. IMAGE_USER and IMAGE_WORKDIR are USER and WORKDIR of a Containerfile.
+# IMAGE_GUEST is a debug binary that will be mounted into a container, and needs its libraries there.
 set -euo pipefail
 name=$1 archive=$2 program=$3 argument=${4:+, \"$4\"}
 work=$(mktemp -d "$archive.XXXXXX")
@@ -18,7 +19,7 @@ elif [ ! -e "$bin/$(basename "$program")" ]; then
     cp "$program" "$bin/"
 fi
 # Some Go programs need the dynamic loader, although ldd lists nothing for them.
-libraries=$(ldd /bin/true "$program" 2> /dev/null | grep -o '/[^ ]*\.so[^ :]*' | sort -u || true)
+libraries=$(ldd /bin/true "$program" ${IMAGE_GUEST:+"$IMAGE_GUEST"} 2> /dev/null | grep -o '/[^ ]*\.so[^ :]*' | sort -u || true)
 for library in $libraries; do install -D "$library" "$work/root$library"; done
 tar --create --file "$work/layer.tar" --directory "$work/root" .
 digest=$(openssl dgst -sha256 -r "$work/layer.tar")

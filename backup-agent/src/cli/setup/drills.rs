@@ -72,8 +72,8 @@ fn ask_for_key(dialogue: &mut Dialogue) -> Result<bool> {
 fn find_server(dialogue: &mut Dialogue) -> Result<Option<PathBuf>> {
     let named = dialogue.settings.get(Flag::ServerBinary).map(str::to_owned);
     if dialogue.place.workload().is_some() {
-        // The image has no other server.
-        return Ok(Some(named.as_deref().unwrap_or(SERVERS[0]).into()));
+        // The plugin gives the pod a copy of the members'.
+        return Ok(Some(named.as_deref().unwrap_or(SERVERS[1]).into()));
     }
     let own_path = std::env::var("PATH").unwrap_or_default();
     let all_paths = format!("{own_path}:{SERVICE_PATH}");

@@ -61,6 +61,7 @@ pub(super) fn add_image(layer: &Path, server: &Path, version: &str) -> Result<()
     let images = layer.join("opt/images");
     fs::create_dir_all(&images)?;
     let mut image = Command::new("bash");
+    image.env("IMAGE_GUEST", crate::programs::quorate());
     image.arg(script("image.sh")).arg(format!("etcd:{version}"));
     output(image.arg(images.join("etcd.tar")).arg(server)).map(drop)
 }

@@ -9,7 +9,7 @@ use quorate_advice::Place;
 use quorate_client::proto::etcdserverpb::{AlarmType, PutRequest};
 use quorate_client::{Client, ClientError, Credentials};
 use quorate_etcd_files::datadir::InitialUrls;
-use quorate_host::installation::Server;
+use quorate_host::installation::{DRILL_SERVER_DIR, Server};
 use serde::Serialize;
 
 use super::live_comparison::compare_with_cluster;
@@ -80,7 +80,26 @@ pub struct DrillReport {
 pub fn default_server(backup: Option<&Manifest>) -> Option<PathBuf> {
     let installed = backup.and_then(|backup| Some(backup.installation.as_ref()?.server));
     let server = backup.and_then(|backup| backup.source.server).or(installed);
-    choose_server(server.unwrap_or(Server::Unknown), |name| find_program(Path::new(name)).ok())
+    let release = backup.and_then(|backup| minor_release(&backup.source.server_version));
+    let find = |name: &str| {
+        // The pod's copy stays as it is when the cluster is upgraded, and etcd cannot open a later release's data.
+        let copy = Path::new(DRILL_SERVER_DIR).join(name);
+        if copy.is_file() && release_of(&copy) >= release {
+            return Some(copy);
+        }
+        find_program(Path::new(name)).ok()
+    };
+    choose_server(server.unwrap_or(Server::Unknown), find)
+}
+
+fn release_of(server: &Path) -> Option<(u32, u32)> {
+    let printed = std::process::Command::new(server).arg("--version").output().ok()?.stdout;
+    minor_release(String::from_utf8_lossy(&printed).split_once("etcd Version: ")?.1)
+}
+
+fn minor_release(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split('.').map(|number| number.parse().ok());
+    numbers.next()?.zip(numbers.next()?)
 }
 
 /// `find` looks for a program by its name.

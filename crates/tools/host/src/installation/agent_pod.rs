@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::installation::root::host_root;
 
+/// The volume in which the agent's pod keeps a copy of the members' server, for drills.
+pub const DRILL_SERVER_DIR: &str = "/run/quorate-drill";
+
 /// The agent's container on this node. It needs no API server, and only root can find it.
 pub struct AgentPod {
     pub name: String,

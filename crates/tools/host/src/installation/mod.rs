@@ -37,7 +37,9 @@ pub mod syntax;
 mod user_recovery;
 
 pub use accounts::Accounts;
-pub use agent_pod::{AgentPod, PolicyStep, SetupAnswers, SetupMessage, SetupRequest};
+pub use agent_pod::{
+    AgentPod, DRILL_SERVER_DIR, PolicyStep, SetupAnswers, SetupMessage, SetupRequest,
+};
 pub use attempt::{Attempt, Ending, LogLine, Restarts, Writer, last_attempt, restarts};
 pub(crate) use attempt::{requested_stops, unit_journal, unit_properties};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
