@@ -66,6 +66,8 @@ impl CopyCommand {
                 print::other_stores(ui, &store.nearby_stores().await);
             }
         }
+        // Afterwards, a store with backups but no policy would look like one whose rules are unknown.
+        self.copy_policies(all.as_ref(), &catalogues).await?;
         let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
         let mut is_in_sync = true;
@@ -95,7 +97,6 @@ impl CopyCommand {
             }
         }
         let n_deltas = self.copy_all_deltas(&catalogues).await?;
-        self.copy_policies(all.as_ref(), &catalogues).await?;
         match ui.format() {
             Output::Json => ui.json(&copied),
             Output::Table if n_deltas > 0 => {
@@ -143,7 +144,7 @@ impl CopyCommand {
             let coverage = to_catalogue.coverage(timeline);
             let policy = Policy::read(to.as_ref(), to_catalogue, cluster_of(timeline)).await?;
             let deltas = from_catalogue.deltas_of(timeline).filter(is_requested);
-            let deltas = deltas.filter(|delta| delta.is_encrypted() || !policy.forbids_plaintext());
+            let deltas = deltas.filter(|delta| delta.is_encrypted() || !policy.is_encrypted());
             for delta in deltas.filter(|delta| !coverage.includes(delta)) {
                 let read = read_delta(from.as_ref(), delta).await;
                 // The mark lets the next run copy the other deltas.
@@ -203,7 +204,7 @@ impl CopyCommand {
 async fn admits(to: &dyn SnapshotStore, catalogue: &Catalogue, backup: &Manifest) -> Result<bool> {
     let policy = Policy::read(to, catalogue, cluster_of(&backup.cluster_id)).await?;
     to.require_lock(policy.settings.lock()?);
-    let is_refused = backup.snapshot.recipients().is_none() && policy.forbids_plaintext();
+    let is_refused = backup.snapshot.recipients().is_none() && policy.is_encrypted();
     if is_refused {
         let store = to.describe();
         tracing::warn!("{} is not copied, because {store} takes only encrypted backups", backup.id);

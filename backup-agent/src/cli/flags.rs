@@ -151,10 +151,6 @@ impl OptionalStoreFlags {
         self.s3.identity_file.as_ref()
     }
 
-    pub fn set_identity_file(&mut self, path: PathBuf) {
-        self.s3.identity_file = Some(path);
-    }
-
     pub fn is_set(&self) -> bool {
         !self.store.is_empty()
     }

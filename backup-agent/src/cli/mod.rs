@@ -23,6 +23,7 @@ mod place;
 mod plugin;
 mod pod;
 mod print;
+mod private_key;
 mod prune;
 mod reader;
 mod recover;

@@ -70,6 +70,9 @@ impl GivenRules {
 
     fn over(&self, policy: &Policy, replica: &Replica) -> Result<RetentionPolicy> {
         let mut policy = policy.clone();
+        if replica.keep.is_none() {
+            policy.settings.narrow_to_store(&replica.store.describe())?;
+        }
         let keeps_all = policy.rules()?.retention_in(replica).is_empty();
         if policy.settings.is_empty() || (keeps_all && !self.is_from_service) {
             policy.settings.extend(&self.all);

@@ -86,10 +86,13 @@ async fn drills_wait_for_the_private_key_without_an_alarm() {
         ("Encrypt", ""),
         ("Webhook", ""),
         ("to test restores", "yes"),
-        ("Private key", text(&wrong)),
-        ("Private key", text(&identity)),
+        ("private key, or its file", text(&wrong)),
+        ("private key, or its file", text(&identity)),
     ];
-    assert_shows(&site.dialogue("a", &answers), &["is neither", "a test restore passed"]);
+    assert_shows(
+        &site.dialogue("a", &answers),
+        &["is not the private key", "a test restore passed"],
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -299,6 +299,44 @@ async fn a_shorter_retention_is_shown_and_waits_for_the_first_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_edit_that_no_agent_has_read_is_kept() {
+    let site = Site::start().await;
+    site.setup("a", &format!("--yes --encrypt-to none {ONLY_SNAPSHOTS}")).await.ok();
+    let edited = site.settings("a") + "QUORATE_BACKUP_KEEP_WITHIN=90d\n";
+    fs::write(site.path("a").join(SETTINGS), edited).expect("written");
+    let shown = site.service("a").backup(&["setup", "--yes"]).await.ok().stdout;
+    assert_shows(&shown, &["change --keep-within from off to 90d"]);
+    assert_shows(&site.settings("a"), &["\nQUORATE_BACKUP_KEEP_WITHIN=90d"]);
+    assert_eq!(site.policy("keep-within"), "90d");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_that_is_added_to_a_directory_needs_a_choice() {
+    let site = Site::start().await;
+    let directory = format!("file://{}", text(&site.path("near")));
+    let host = site.service("a").at(&site.cluster).with("--drill-schedule", "off");
+    host.backup(&["setup", "--yes", "--store", &directory]).await.ok();
+    let both = site.host("a").with("--store", &directory);
+    both.backup(&["setup", "--yes"]).await.fails_with(7, "whether to encrypt");
+    assert!(site.snapshots().is_empty());
+    both.backup(&["setup", "--yes", "--encrypt-to", "none"]).await.ok();
+    both.backup(&["setup", "--yes"]).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_plan_shows_the_rules_of_a_stores_url() {
+    let site = Site::start().await;
+    site.setup("a", &format!("--yes --encrypt-to none {ONLY_SNAPSHOTS}")).await.ok();
+    let store = site.s3.store("p");
+    site.edit_policy(&format!("keep in {store}"), "keep-last=3");
+    site.setup("a", "--dry-run").await.ok().prints("keep last 3, and delete");
+    site.setup("a", "--yes --keep-within 90d").await.fails_with(7, "?keep-last=0");
+    let url = format!("{store}?keep-last=0");
+    let words = ["setup", "--yes", "--keep-within", "90d", "--store", &url];
+    site.service("a").backup(&words).await.ok().prints("within 90d");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_failed_first_run_leaves_no_policy() {
     let site = Site::start().await;
     fs::create_dir_all(site.path("a/etc/default")).expect("created");

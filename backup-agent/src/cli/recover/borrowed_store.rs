@@ -39,7 +39,7 @@ impl BorrowedStore {
         }
         let typed_keys = access_keys(&settings);
         flags.set_access(S3Options { ca_file, typed_keys, ..flags.s3_options() });
-        let keys = read_keys(&flags, &settings, &spool)?;
+        let keys = read_keys(&flags, &settings)?;
         let no_response = BackupError::store_outage(settings.stores.clone(), "no response");
         let checked = tokio::time::timeout(CHECK_TIMEOUT, Box::pin(require_backups(&flags))).await;
         checked.unwrap_or(Err(no_response))?;
@@ -58,20 +58,12 @@ fn access_keys(settings: &BackupSettings) -> Option<AccessKeys> {
     })
 }
 
-/// The private key is a file only while it is parsed, because an interrupted command deletes nothing.
-fn read_keys(
-    flags: &OptionalStoreFlags,
-    settings: &BackupSettings,
-    parent: &Spool,
-) -> Result<Keys> {
-    let mut flags = flags.clone();
-    let spool = Spool::open(parent.path())?;
-    if let Some(text) = settings.files.get(&Flag::IdentityFile.variable()) {
-        let file = spool.path().join("identity");
-        write_atomic(&file, text.as_bytes())?;
-        flags.set_identity_file(file);
-    }
-    Ok(flags.keys()?)
+fn read_keys(flags: &OptionalStoreFlags, settings: &BackupSettings) -> Result<Keys> {
+    let keys = flags.keys()?;
+    let Some(text) = settings.files.get(&Flag::IdentityFile.variable()) else { return Ok(keys) };
+    let invalid =
+        || BackupError::configuration("its identity file has no age identity", "Run setup there.");
+    Ok(keys.with_identities(text).ok_or_else(invalid)?)
 }
 
 async fn require_backups(flags: &OptionalStoreFlags) -> Result<(), BackupError> {

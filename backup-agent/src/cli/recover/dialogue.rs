@@ -6,14 +6,15 @@ use jiff::Timestamp;
 use quorate_advice::{Flag, Hint};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::BackupError;
-use quorate_backup::format::encryption::PRIVATE_PREFIX;
+use quorate_backup::format::encryption::Keys;
 use quorate_context::{Menu, Ui};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Operator, Options, StoreChoice, Task, WalChoice, Wanted};
 
-use super::screen::{command_line, say, typed_path};
+use super::screen::{command_line, say};
 use super::store::{ask_store_access, ask_store_access_again, needs_store_access, other_stores};
 use super::terminal::{Terminal, repeat_flag};
+use crate::cli::private_key::ask_private_key;
 
 pub const WHAT_NEXT: &str = "What do you want to do?";
 pub const UNCHANGED: &str = "Nothing was changed.";
@@ -137,29 +138,9 @@ impl<'a> Dialogue<'a> {
 
     /// `None` if the operator leaves.
     pub fn ask_identity(&mut self) -> Option<()> {
-        let ui = self.ui();
-        loop {
-            let answer = ui.ask_secret("The private key, or its file (Enter to quit)")?;
-            let answer = quorate_input::tidy(&answer).value;
-            if ["", "q"].contains(&answer) {
-                return None;
-            }
-            // The key follows if both of the saved lines were pasted.
-            if answer.starts_with('#') && !answer.contains(PRIVATE_PREFIX) {
-                continue;
-            }
-            let pasted = answer.split_whitespace().find(|word| word.contains(PRIVATE_PREFIX));
-            let path = typed_path(answer);
-            self.typed_identity = pasted.is_none().then(|| path.display().to_string());
-            let used = match pasted {
-                Some(key) => self.terminal.use_pasted_key(key),
-                None => self.terminal.use_identity_file(path),
-            };
-            match used {
-                Ok(()) => break,
-                Err(error) => ui.note(error),
-            }
-        }
+        let key = ask_private_key(self.ui(), &Keys::default()).ok().flatten()?;
+        self.typed_identity = key.file.map(|file| file.display().to_string());
+        self.terminal.use_private_key(key.text);
         repeat_flag(&mut self.options.place, Flag::IdentityFile, self.typed_identity.clone());
         Some(())
     }

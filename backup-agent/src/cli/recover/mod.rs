@@ -26,4 +26,4 @@ mod wizard;
 pub use flags::RecoverCommand;
 pub use pod_operation::PodOperation;
 pub use rejoin::RejoinCommand;
-pub use screen::next_text;
+pub use screen::{next_text, typed_path};

@@ -17,13 +17,11 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::store::S3Options;
-use quorate_backup::system::spool::Spool;
 use quorate_client::{Config, Credentials};
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Ui};
 use quorate_control::ssh::Destination;
 use quorate_control::{Host, Hosts};
-use quorate_files::durable::write_atomic;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Access, Operator, Store, keep_encrypting};
 
@@ -54,8 +52,8 @@ pub struct Terminal {
     /// Set by `--yes`.
     is_confirmed: bool,
     typed_credentials: RefCell<Option<Credentials>>,
-    /// Has the file of a private key that was pasted, until the command ends.
-    pasted_key: RefCell<Option<Spool>>,
+    /// A private key that replaces the configured one.
+    typed_key: RefCell<Option<String>>,
     hosts: RefCell<Option<Hosts>>,
     leases: LeaseWatch,
     /// What has been said, so that a new round of planning does not repeat it.
@@ -74,7 +72,7 @@ impl Terminal {
             borrowed: RefCell::default(),
             is_confirmed: yes,
             typed_credentials: RefCell::default(),
-            pasted_key: RefCell::default(),
+            typed_key: RefCell::default(),
             hosts: RefCell::default(),
             leases: LeaseWatch::default(),
             notified: RefCell::default(),
@@ -95,23 +93,9 @@ impl Terminal {
         Some(())
     }
 
-    /// Fails unless the file has a private key.
-    pub fn use_identity_file(&self, path: PathBuf) -> Result<()> {
-        Keys::new(Vec::new(), Some(&path))?;
-        if let Some(store) = &mut *self.store.borrow_mut() {
-            store.set_identity_file(path);
-        }
-        Ok(())
-    }
-
-    /// Fails unless it is a private key.
-    pub fn use_pasted_key(&self, key: &str) -> Result<()> {
-        let spool = Spool::open(&std::env::temp_dir())?;
-        let file = spool.path().join("identity");
-        write_atomic(&file, key.as_bytes()).map_err(BackupError::from)?;
-        self.use_identity_file(file)?;
-        self.pasted_key.replace(Some(spool));
-        Ok(())
+    /// `text` is that of an identity file.
+    pub fn use_private_key(&self, text: String) {
+        self.typed_key.replace(Some(text));
     }
 
     /// The store's flags with the answers so far. `url` replaces the configured store.
@@ -142,6 +126,9 @@ impl Terminal {
         let Some(mut settings) = BackupSettings::of_command(self.store_variables().await)? else {
             return Ok(None);
         };
+        if let Some(text) = self.typed_key.borrow().clone() {
+            settings.files.insert(Flag::IdentityFile.variable(), text);
+        }
         // A slow store must not hold up a recovery. `setup` then decides on each host, and refuses what it cannot verify.
         let followed = Box::pin(self.follow_store(&mut settings, cluster_id));
         _ = tokio::time::timeout(CHECK_TIMEOUT, followed).await;
@@ -158,7 +145,7 @@ impl Terminal {
         if !catalogue.is_empty() {
             let keys = self.keys()?;
             let mut policy = Policy::read(store.as_ref(), &catalogue, cluster_id).await?;
-            settings.restores_encryption = keep_encrypting(&mut policy, &catalogue, &keys)?;
+            settings.resumes_encryption = keep_encrypting(&mut policy, &catalogue, &keys)?;
             settings.includes_certificates =
                 catalogue.backups.iter().any(|backup| backup.included.is_some());
             settings.follow(&policy, &keys);
@@ -310,7 +297,9 @@ impl Operator for Terminal {
         let own = self.store.borrow().as_ref().map(OptionalStoreFlags::keys).transpose()?;
         let own = own.filter(|keys| keys.encrypts() || keys.decrypts());
         let borrowed = self.borrowed.borrow().as_ref().map(|borrowed| borrowed.keys.clone());
-        Ok(own.or(borrowed).unwrap_or_default())
+        let keys = own.or(borrowed).unwrap_or_default();
+        let typed = self.typed_key.borrow().as_ref().and_then(|text| keys.with_identities(text));
+        Ok(typed.unwrap_or(keys))
     }
 
     async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<GivenFlag>> {

@@ -22,6 +22,7 @@ use quorate_recovery::error::RecoveryError;
 use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
+use super::dialogue::ask_yes_or_no;
 use super::directory_store::newest_backup;
 use super::encryption::confirm_keys;
 use super::store::require_usable_directory;
@@ -57,9 +58,9 @@ pub struct BackupSettings {
     /// The operator has just removed the webhook.
     #[serde(skip)]
     pub removes_webhook: bool,
-    /// The policy has turned encryption off, but the operator has given a private key. That is a request, and no stale setting.
+    /// The policy has turned encryption off, but the operator has given the private key of earlier backups.
     #[serde(skip)]
-    pub restores_encryption: bool,
+    pub resumes_encryption: bool,
     /// The policy's public keys, if only the store vouches for some of them.
     #[serde(skip)]
     unconfirmed_keys: Vec<String>,
@@ -153,7 +154,7 @@ impl BackupSettings {
             variables,
             files,
             removes_webhook: false,
-            restores_encryption: false,
+            resumes_encryption: false,
             unconfirmed_keys: Vec::new(),
             origin,
         }))
@@ -162,11 +163,9 @@ impl BackupSettings {
     /// Decides on the keys, for the settings of a command that has `keys`. The private key stays only if drills need it.
     pub fn follow(&mut self, policy: &Policy, keys: &Keys) {
         let Encryption::Keys(mut wanted) = policy.encryption() else {
-            self.files.remove(&Flag::IdentityFile.variable());
             let choice = self.variables.entry(Flag::EncryptTo.variable());
             choice.or_insert_with(|| NO_ENCRYPTION.to_owned());
-            self.includes_certificates = false;
-            return;
+            return self.drop_what_needs_encryption();
         };
         if !policy.rules().is_ok_and(|rules| rules.drills.is_some()) {
             self.files.remove(&Flag::IdentityFile.variable());
@@ -182,8 +181,19 @@ impl BackupSettings {
         }
     }
 
-    /// Asks about the keys that only the store names. Without a yes, `setup` refuses on each host.
+    fn drop_what_needs_encryption(&mut self) {
+        self.files.remove(&Flag::IdentityFile.variable());
+        self.includes_certificates = false;
+    }
+
+    /// Asks about what only the store says. Without a yes, plaintext is not chosen, and `setup` refuses a key on each host.
     pub fn confirm_keys(&mut self, ui: &Ui) {
+        let question = "The store says that encryption was turned off. Did you do that?";
+        if self.resumes_encryption && ask_yes_or_no(ui, question, Some("no")).unwrap_or(false) {
+            self.resumes_encryption = false;
+            self.variables.insert(Flag::EncryptTo.variable(), NO_ENCRYPTION.to_owned());
+            self.drop_what_needs_encryption();
+        }
         let keys = std::mem::take(&mut self.unconfirmed_keys);
         if !keys.is_empty() && confirm_keys(ui, &keys).unwrap_or(false) {
             self.encrypt_to(&keys);
@@ -239,7 +249,8 @@ impl BackupSettings {
             .with(Flag::Yes)
             .with_value(Flag::Output, "json")
             .with(existing)
-            .with_if(!self.restores_encryption, Flag::CopiedSettings)
+            .with(Flag::CopiedSettings)
+            .with_if(self.resumes_encryption, Flag::ResumeEncryption)
             .with_if(self.includes_certificates, Flag::IncludeCertificates)
             .with_if(self.removes_webhook, Flag::RemoveWebhook);
         let mut variables = self.variables.clone();
@@ -273,7 +284,8 @@ impl BackupSettings {
         let is_plaintext =
             self.variables.get(&Flag::EncryptTo.variable()).is_some_and(|it| it == NO_ENCRYPTION);
         let kind = if is_plaintext && self.origin == Origin::Command { "unencrypted " } else { "" };
-        format!("schedule {kind}backups to {} on {hosts}, with {origin}{key}", self.stores)
+        let resumed = if self.resumes_encryption { ", and turn encryption on again" } else { "" };
+        format!("schedule {kind}backups to {} on {hosts}, with {origin}{key}{resumed}", self.stores)
     }
 }
 

@@ -166,6 +166,7 @@ impl SetupCommand {
             given,
             is_interactive: !self.flags.yes && ui.is_interactive(),
             has_copied_settings: self.flags.hosts.copied_settings,
+            resumes_encryption: self.flags.hosts.resume_encryption,
             is_dry_run: self.flags.dry_run,
             member: None,
             server: Server::Unknown,

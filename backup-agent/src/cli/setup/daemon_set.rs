@@ -113,6 +113,7 @@ fn read_policy(dialogue: &Dialogue, request: &SetupRequest) -> Result<Option<Pre
         dialogue.report.line("A dry run does not read the cluster's policy from the store.");
         return Ok(Some(Preview {
             is_new: dialogue.is_new_store(),
+            has_new_bucket: true,
             current: policy::request(dialogue)?.previous,
             wanted: dialogue.settings.policy()?,
             ..Preview::default()

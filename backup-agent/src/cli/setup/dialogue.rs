@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_advice::{Flag, Place};
 use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore, StoreList};
+use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore, StoreLocation};
 use quorate_backup::system::spool::Spool;
 use quorate_context::Ui;
 use quorate_context::connection::Connection;
@@ -33,6 +33,8 @@ pub(super) struct Dialogue {
     pub policy: Preview,
     /// The settings are another host's, which may be stale, so they only fill the gaps of a policy.
     pub has_copied_settings: bool,
+    /// Their key is a request all the same, if the policy has none.
+    pub resumes_encryption: bool,
     pub is_interactive: bool,
     pub is_dry_run: bool,
     /// The cluster's member on this host.
@@ -58,18 +60,17 @@ impl Dialogue {
 
     /// Whether this host has used another store until now, or none.
     pub fn is_new_store(&self) -> bool {
-        let places = |settings: &Settings| {
-            let stores = settings.get(Flag::Store)?.parse::<StoreList>().ok()?;
-            Some(Vec::from_iter(stores.0.into_iter().map(|store| store.location)))
-        };
-        let used = places(&self.installed).unwrap_or_default();
-        places(&self.settings).unwrap_or_default().iter().all(|place| !used.contains(place))
+        let used = self.installed.locations();
+        self.settings.locations().iter().all(|place| !used.contains(place))
     }
 
-    /// Whether these are the cluster's first backups to S3.
+    /// Whether these are the cluster's first backups to a bucket, which may be added to other stores.
     pub fn is_new_bucket(&self) -> bool {
-        let buckets = self.settings.parse::<StoreFlags>().and_then(|flags| flags.buckets());
-        self.policy.is_new && self.is_new_store() && buckets.is_ok_and(|it| !it.is_empty())
+        let used = self.installed.locations();
+        let is_added = |place: &StoreLocation| {
+            matches!(place, StoreLocation::S3 { .. }) && !used.contains(place)
+        };
+        self.policy.has_new_bucket && self.settings.locations().iter().any(is_added)
     }
 
     /// Asks for a setting, with its current value as the default, or else `fallback`. The answer `none` unsets the setting.

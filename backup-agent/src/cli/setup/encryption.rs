@@ -10,10 +10,10 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::{KeyPair, Keys, NO_ENCRYPTION, PRIVATE_PREFIX, Recipient};
 use quorate_backup::system::secret::read_text;
 use quorate_context::Ui;
-use quorate_files::durable::write_atomic;
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use crate::cli::flags::StoreFlags;
+use crate::cli::private_key;
 
 /// The answer that generates a key.
 const NEW: &str = "new";
@@ -31,7 +31,9 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     let settings = dialogue.settings.policy()?;
     let chosen = settings.get(Flag::EncryptTo).unwrap_or(NO_ENCRYPTION);
     let current = dialogue.policy.value(Flag::EncryptTo);
+    let is_resumed = dialogue.resumes_encryption && current.as_deref() == Some(NO_ENCRYPTION);
     if dialogue.has_copied_settings
+        && !is_resumed
         && current.as_deref().is_some_and(|it| !it.is_empty() && it != chosen)
     {
         return Err(BackupError::refused(
@@ -69,7 +71,7 @@ fn offer(dialogue: &mut Dialogue, own: &Keys) -> Result<()> {
             "If you did that, pass --encrypt-to none. If not, somebody else can write to the store: pass your public key as --encrypt-to.",
         ));
     }
-    if is_off && !own.encrypts() && dialogue.is_new_store() {
+    if is_off && !own.encrypts() && dialogue.is_new_store() && !dialogue.is_new_bucket() {
         return Ok(());
     }
     if !dialogue.is_new_bucket() || own.encrypts() {
@@ -184,27 +186,13 @@ fn generate(dialogue: &mut Dialogue) -> Result<()> {
 
 /// Returns false if the operator leaves the answer empty.
 pub(super) fn ask_private_key(dialogue: &mut Dialogue) -> Result<bool> {
-    loop {
-        let question = format!("Private key ({PRIVATE_PREFIX}…), or its file");
-        let answer = dialogue.report.ui.ask_secret(&question).ok_or(BackupError::Cancelled)?;
-        let answer = quorate_input::tidy(&answer).value;
-        if answer.is_empty() {
-            return Ok(false);
-        }
-        // The error of a missing file would show the answer, which may be most of a key.
-        let text = read_text(Path::new(answer)).unwrap_or_else(|_| answer.to_owned());
-        let mut trial = dialogue.settings.clone();
-        let file = dialogue.scratch.path().join("typed-identity");
-        write_atomic(&file, text.as_bytes())?;
-        trial.set_path(Flag::IdentityFile, Some(&file));
-        if trial.parse::<StoreFlags>()?.keys().is_ok_and(|keys| keys.decrypts_own()) {
-            return add_private_key(dialogue, &text).map(|()| true);
-        }
-        dialogue
-            .report
-            .ui
-            .note("✗ That is neither the private key of these backups, nor a file with it.");
-    }
+    let mut public = dialogue.settings.clone();
+    public.set(Flag::IdentityFile, "");
+    let own = public.parse::<StoreFlags>()?.keys()?;
+    let Some(key) = private_key::ask_private_key(&dialogue.report.ui, &own)? else {
+        return Ok(false);
+    };
+    add_private_key(dialogue, &key.text).map(|()| true)
 }
 
 /// Earlier backups still need the earlier keys.

@@ -32,6 +32,9 @@ pub(super) struct HostFlags {
     /// Set by a command on another host, whose settings the variables have
     #[arg(long, hide = true)]
     pub copied_settings: bool,
+    /// Set by a recovery that does not trust the policy's choice of plaintext
+    #[arg(long, hide = true)]
+    pub resume_encryption: bool,
 }
 
 pub(super) struct OtherHosts {

@@ -117,7 +117,39 @@ pub(super) fn follow(dialogue: &mut Dialogue, policy: Preview) -> Result<()> {
     }
     dialogue.report.is_new_store = dialogue.is_new_store();
     dialogue.policy = policy;
-    Ok(())
+    reject_idle_rules(dialogue)
+}
+
+/// A keep rule that was asked for must apply to at least one store.
+fn reject_idle_rules(dialogue: &Dialogue) -> Result<()> {
+    let Some(flag) = KEEP_RULES.into_iter().find(|rule| dialogue.given.get(*rule).is_some()) else {
+        return Ok(());
+    };
+    let separate = separate_rules(dialogue);
+    let has_urls_rules = request(dialogue)?.requested.has_store_rules();
+    match separate.first() {
+        Some((store, rules))
+            if separate.len() == dialogue.settings.locations().len() && !has_urls_rules =>
+        {
+            Err(BackupError::refused(
+                format!(
+                    "{flag} would not apply, because the policy has separate rules for {store}: {rules}"
+                ),
+                format!("To remove those, pass {} '{store}?keep-last=0' too.", Flag::Store),
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The stores that have separate keep rules, each with those in words.
+fn separate_rules(dialogue: &Dialogue) -> Vec<(String, String)> {
+    let with_rules = |store: String| {
+        let options = dialogue.policy.wanted.rules_of_store(&store)?;
+        let words = options.replace("keep-", "").replace('=', " ").replace('&', ", ");
+        Some((store, printable(words.as_bytes())))
+    };
+    dialogue.settings.locations().iter().map(ToString::to_string).filter_map(with_rules).collect()
 }
 
 /// The values that the flags have if they are not set.
@@ -137,7 +169,10 @@ pub(super) fn describe_changes(dialogue: &Dialogue) -> Result<Vec<String>> {
     let defaults = defaults()?;
     let mut lines = Vec::new();
     for flag in SETTINGS.into_iter().filter(|_| !policy.is_new) {
-        let Some(new) = requested.get(flag) else { continue };
+        // The others are edits of this host's settings that its agent has not declared yet.
+        let is_stored = !policy.is_derived && flag != Flag::EncryptTo;
+        let edited = if is_stored { policy.wanted.get(flag) } else { None };
+        let Some(new) = requested.get(flag).or(edited) else { continue };
         let old = policy.value(flag).or(defaults.get(flag).map(str::to_owned));
         if old.as_deref().map_or_else(|| turns_off(flag, new), |old| old == new) {
             continue;
@@ -174,20 +209,32 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     Ok(())
 }
 
+fn describe_retention(dialogue: &Dialogue) -> String {
+    let settings = &dialogue.settings;
+    let rules = KEEP_RULES.iter().filter_map(|rule| {
+        let value = settings.get(*rule).filter(|count| *count != "0")?;
+        Some(format!("{} {value}", rule.name().trim_start_matches("keep-")))
+    });
+    let in_words = |rules: &str| match rules {
+        "" => "keep all backups".to_owned(),
+        rules => format!("keep {rules}, and delete the store's other backups"),
+    };
+    let separate = separate_rules(dialogue);
+    let mut parts = Vec::new();
+    if separate.len() < settings.locations().len() {
+        parts.push(in_words(&Vec::from_iter(rules).join(", ")));
+    }
+    parts.extend(separate.iter().map(|(store, rules)| format!("in {store}, {}", in_words(rules))));
+    parts.join("; ")
+}
+
 /// The lines of the plan, each with its label.
 pub(super) fn describe(
     dialogue: &Dialogue,
     options: &DaemonOptions,
 ) -> Result<[(&'static str, String); 4]> {
     let settings = &dialogue.settings;
-    let rules = KEEP_RULES.iter().filter_map(|rule| {
-        let value = settings.get(*rule).filter(|count| *count != "0")?;
-        Some(format!("{} {value}", rule.name().trim_start_matches("keep-")))
-    });
-    let retention = match Vec::from_iter(rules).join(", ").as_str() {
-        "" => "keep all backups".to_owned(),
-        rules => format!("keep {rules}, and delete the store's other backups"),
-    };
+    let retention = describe_retention(dialogue);
     let deltas = match settings.get(Flag::DeltaEvery) {
         Some(interval) if options.rules.delta_every.is_some() => format!("every {interval}"),
         _ => "off (for point-in-time recovery, pass --delta-every 10s)".to_owned(),

@@ -47,6 +47,8 @@ pub(super) struct Preview {
     pub is_new: bool,
     /// It has traces, but no policy.
     pub is_derived: bool,
+    /// One of the stores is a bucket that has no trace of the cluster.
+    pub has_new_bucket: bool,
     pub current: PolicySettings,
     pub wanted: PolicySettings,
     /// The public keys of an encrypted store. Empty if they are unknown.
@@ -83,12 +85,14 @@ impl PolicyStore {
         let catalogue = Catalogue::read(self.store.as_ref()).await?;
         let current = Policy::read(self.store.as_ref(), &catalogue, &self.cluster_id).await?;
         let mut wanted = current.clone();
+        self.declare_edits(&mut wanted, request);
         wanted.request(&Source::current(&self.place), &request.requested, &request.kept);
         let (n_expiring_backups, n_expiring_deltas) =
             self.count_expiring(&catalogue, &current, &wanted)?;
         Ok(Preview {
             is_new: current.origin == Origin::New,
             is_derived: current.origin == Origin::Derived,
+            has_new_bucket: self.has_new_bucket().await?,
             recipients: match current.encryption() {
                 Encryption::Keys(keys) => Some(keys),
                 Encryption::Off | Encryption::Undecided => None,
@@ -99,6 +103,29 @@ impl PolicyStore {
             n_expiring_backups,
             n_expiring_deltas,
         })
+    }
+
+    async fn has_new_bucket(&self) -> Result<bool> {
+        for replica in replicas(&self.store) {
+            let store = replica.store.as_ref();
+            if store.directory().is_none() && !replica.is_unavailable() {
+                let catalogue = Catalogue::read(store).await?;
+                if Policy::read(store, &catalogue, &self.cluster_id).await?.origin == Origin::New {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Does what a restart of this host's agent would, because `setup` replaces settings that it may not have declared yet.
+    /// The keys are asked for.
+    fn declare_edits(&self, policy: &mut Policy, request: &PolicyRequest) {
+        let mut previous = request.previous.clone();
+        previous.remove(Flag::EncryptTo);
+        if policy.is_founded() && !previous.is_empty() {
+            policy.declare(&Source::current(&self.place), &previous);
+        }
     }
 
     /// The backups and the deltas that only `current` keeps, in the store that loses most.
@@ -136,7 +163,7 @@ impl PolicyStore {
         })
     }
 
-    /// Stores only what the first backup needs, and what cannot delete anything.
+    /// Of the request, stores only what the first backup needs, and what cannot delete anything.
     pub async fn prepare(&self, request: &PolicyRequest) -> Result<()> {
         let source = Source::current(&self.place);
         let mut needed = PolicySettings::default();
@@ -146,6 +173,7 @@ impl PolicyStore {
             }
         }
         self.update(|policy| {
+            self.declare_edits(policy, request);
             // After its first backup, a store would no longer show that no earlier rules exist.
             let is_new = policy.origin == Origin::New;
             let requested = if is_new { &request.requested } else { &needed };

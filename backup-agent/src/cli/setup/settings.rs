@@ -9,6 +9,7 @@ use quorate_backup::cluster_policy::{PolicySettings, SETTINGS};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::NO_ENCRYPTION;
 use quorate_backup::policy::is_off;
+use quorate_backup::store::{StoreList, StoreLocation};
 use quorate_context::connection::ConnectionFlags;
 use quorate_host::installation::ServiceSettings;
 use quorate_host::installation::syntax::parse_environment_file;
@@ -121,6 +122,12 @@ impl Settings {
     /// Those that belong to the cluster's policy.
     pub fn policy(&self) -> Result<PolicySettings> {
         PolicySettings::of(self.0.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    }
+
+    /// Where the stores are. Empty if their URLs are invalid.
+    pub fn locations(&self) -> Vec<StoreLocation> {
+        let stores = self.get(Flag::Store).and_then(|urls| urls.parse::<StoreList>().ok());
+        stores.into_iter().flat_map(|stores| stores.0).map(|store| store.location).collect()
     }
 
     /// Parses all settings, as the service will.

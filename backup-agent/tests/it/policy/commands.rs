@@ -99,3 +99,59 @@ async fn copy_leaves_the_policy_of_another_agents_store_alone() {
     stage.store.backup(&["prune"]).await.ok();
     assert_eq!(site.ids().await.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_keeps_plaintext_out_of_an_encrypted_store_without_a_policy() {
+    let site = Site::start().await;
+    let Site { stage, key } = &site;
+    stage.agent.with("--encrypt-to", key).back_up().await;
+    let near = Agent::with_directory(&stage.path("near"));
+    run_until_backed_up(&near.at(&stage.cluster)).await;
+
+    let both = near.with("--store", text(&stage.store_dir));
+    for _ in 0..2 {
+        both.backup(&["copy"]).await.ok();
+        assert!(site.plaintext().is_empty());
+    }
+    stage.agent.backup(&["now"]).await.fails(7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stores_that_were_set_up_separately_keep_their_protection() {
+    let site = Site::start().await;
+    let Site { stage, key } = &site;
+    let careful = site.host("a").with("--keep-within", "90d").with("--encrypt-to", key);
+    run_until_backed_up(&careful).await;
+    careful.back_up().await;
+    let kept = site.ids().await;
+    let near = Agent::with_directory(&stage.path("near")).at(&stage.cluster);
+    run_until_backed_up(&near.with("--keep-last", "1")).await;
+
+    let both = near.with("--store", text(&stage.store_dir));
+    both.backup(&["now"]).await.fails_with(7, "are encrypted");
+    let agent = start(&both, &format!("--keep-last 1 --encrypt-to {key}"));
+    site.wait_for_two_backups().await;
+    agent.stop().await;
+    assert!(kept.is_subset(&site.ids().await) && site.plaintext().is_empty());
+    assert_eq!(site.policy()["policy"]["settings"]["keep-within"], "90d");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_combines_a_stores_rules_with_the_others() {
+    let site = Site::start().await;
+    let stage = &site.stage;
+    let url = format!("file://{}?keep-last=1", text(&stage.store_dir));
+    run_until_backed_up(&site.host("a").with("--keep-within", "90d")).await;
+    stage.agent.back_up().await;
+    Agent::default().with_variable("QUORATE_BACKUP_STORE", &url).backup(&["prune"]).await.ok();
+    assert_eq!(site.ids().await.len(), 2, "a stale URL keeps less than the policy");
+
+    let mut policy = site.policy();
+    let name = format!("keep in file://{}", text(&stage.store_dir));
+    policy["policy"]["settings"][name] = "keep-last=1".into();
+    std::fs::write(site.policy_file(), policy.to_string()).expect("written");
+    stage.store.backup(&["prune", "--keep-within", "1h"]).await.ok();
+    assert_eq!(site.ids().await.len(), 2, "the flag is ignored");
+    stage.store.backup(&["prune"]).await.ok();
+    assert_eq!(site.ids().await.len(), 1);
+}

@@ -60,6 +60,8 @@ impl Policy {
             let is_key = *name == Flag::EncryptTo.name();
             let is_unset = !known.0.contains_key(name);
             let is_open = is_unset && (is_founder || is_key);
+            // Nobody has chosen a setting that is absent, such as the lock in a policy that was derived.
+            let is_addable = may_add || (is_unset && !is_keep_rule(name));
             let is_wrong_key =
                 is_key && (self.evidence.retired_keys.contains(value) || self.is_key_in_use());
             if is_edit {
@@ -67,7 +69,7 @@ impl Policy {
                 if known.0.get(name) != Some(value) {
                     self.choose(source, name, value);
                 }
-            } else if !is_wrong_key && (is_open || (may_add && known.is_no_loss(name, value))) {
+            } else if !is_wrong_key && (is_open || (is_addable && known.is_no_loss(name, value))) {
                 self.change(source, name, value);
             } else if is_unset && is_store_rule(name) {
                 // The store may be this host's alone, with backups that only its URL keeps.
@@ -83,11 +85,15 @@ impl Policy {
 
     /// Applies what a person has asked for. `saved` is all that the source's settings have from now on.
     pub fn request(&mut self, source: &Source, requested: &PolicySettings, saved: &PolicySettings) {
-        if !self.is_founded() {
-            for (name, value) in &saved.0 {
-                if !self.settings.0.contains_key(name) {
-                    self.change(source, name, value);
-                }
+        for (name, value) in &saved.0 {
+            if self.settings.0.contains_key(name) {
+                continue;
+            }
+            if !self.is_founded() {
+                self.change(source, name, value);
+            } else if is_store_rule(name) {
+                // Without a rule in the policy, the one in this host's URL would prune for all.
+                self.change(source, name, &self.settings.widened(value));
             }
         }
         for (name, value) in &requested.0 {
@@ -97,6 +103,25 @@ impl Policy {
         self.is_settled |= self.origin == Origin::New;
         self.remember(source, saved);
         self.remember(source, requested);
+    }
+
+    /// Takes in the policy of another store that was set up separately. Neither is a change of the other, so the stronger
+    /// value of each setting counts.
+    pub(super) fn absorb(&mut self, other: &Self) {
+        let mut settings = other.settings.clone();
+        if self.forbids_plaintext() {
+            settings.remove(Flag::EncryptTo);
+        } else if other.is_encrypted() {
+            // If the other has no decision either, its backups show the keys.
+            self.settings.remove(Flag::EncryptTo);
+        }
+        self.settings.strengthen(&settings);
+        self.keep_before = self.keep_before.max(other.keep_before);
+        if other.is_founded() && !other.settings.rules().is_ok_and(|it| !it.retention.is_empty()) {
+            self.keep_before = self.keep_before.max(Some(Timestamp::now()));
+        }
+        self.foundings.extend(&other.foundings);
+        self.is_unsaved = true;
     }
 
     /// Takes back a request that has failed. `before` are the settings that it found. A value that somebody else has

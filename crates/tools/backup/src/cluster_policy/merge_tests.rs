@@ -160,6 +160,33 @@ fn a_newcomers_url_keeps_no_less_than_the_policy() {
     assert!(rules_after("").is_empty());
 }
 
+#[test]
+fn a_lock_that_nobody_has_decided_on_is_added() {
+    let mut policy = founded_with("keep-daily=7");
+    policy.request(&host("a"), &settings("delta-every=10s"), &settings(""));
+    policy.declare(&host("b"), &settings("object-lock-days=30 keep-weekly=5"));
+    let expected = "keep-daily=7 delta-every=10s object-lock-days=30 encrypt-to=none";
+    assert_eq!(policy.settings, settings(expected));
+}
+
+#[test]
+fn a_key_file_that_is_given_as_a_public_key_is_not_shown() {
+    let file = "# public key: age1\nAGE-SECRET-KEY-1QQQ";
+    let error = PolicySettings::of([("encrypt-to", file)]).unwrap_err().to_string();
+    assert!(!error.contains("QQQ"), "{error}");
+}
+
+#[test]
+fn a_copied_url_keeps_no_less_than_the_policy() {
+    let saved = settings("store=/b?keep-last=1");
+    let own = "/b?keep-last=1".parse::<crate::store::StoreSpec>().unwrap().keep().unwrap();
+    let store = Replica::new(Arc::new(DirectoryStore::new("/b")), own);
+    let mut policy = founded_with("keep-daily=7");
+    policy.request(&host("b"), &settings(""), &saved);
+    policy.declare(&host("b"), &saved);
+    assert_eq!(policy.rules().unwrap().retention_in(&store).counts(), [1, 0, 7, 0, 0]);
+}
+
 async fn read(store: &dyn SnapshotStore) -> Policy {
     Policy::read(store, &Catalogue::read(store).await.unwrap(), CLUSTER).await.unwrap()
 }

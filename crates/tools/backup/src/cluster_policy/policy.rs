@@ -43,6 +43,9 @@ pub struct Policy {
     pub(super) is_settled: bool,
     /// By source.
     pub(super) declarations: BTreeMap<String, Declaration>,
+    /// A random number from its founding, and those of the policies that it has absorbed.
+    #[serde(default)]
+    pub(super) foundings: BTreeSet<u32>,
     /// Orders the copies in several stores. It grows with each write, whatever the clock says.
     pub(super) written_at: Timestamp,
     #[serde(skip)]
@@ -92,8 +95,12 @@ impl Policy {
         }
     }
 
+    pub fn is_encrypted(&self) -> bool {
+        matches!(self.encryption(), Encryption::Keys(_))
+    }
+
     /// Whether somebody has decided to encrypt.
-    pub fn forbids_plaintext(&self) -> bool {
+    pub(super) fn forbids_plaintext(&self) -> bool {
         self.settings.get(Flag::EncryptTo).is_some_and(|keys| keys != NO_ENCRYPTION)
     }
 
@@ -123,7 +130,7 @@ impl Policy {
         }
     }
 
-    pub(super) fn is_founded(&self) -> bool {
+    pub fn is_founded(&self) -> bool {
         matches!(self.origin, Origin::Stored | Origin::Inherited)
     }
 }

@@ -131,6 +131,25 @@ impl PolicySettings {
                 self.0.insert(name.clone(), value.clone());
             }
         }
+        for (name, value) in &other.0 {
+            if is_store_rule(name) && !self.0.contains_key(name) {
+                self.0.insert(name.clone(), self.widened(value));
+            }
+        }
+    }
+
+    /// The keep rules that replace the common ones in this store, as in its URL.
+    pub fn rules_of_store(&self, store: &str) -> Option<&str> {
+        let options = self.0.get(&format!("{STORE_RULES}{store}"))?;
+        matches!(parse_store_rules(options), Ok(Some(_))).then_some(options)
+    }
+
+    /// Makes this store's rules the common ones, so that flags can be added to them.
+    pub fn narrow_to_store(&mut self, store: &str) -> Result<()> {
+        let Some(options) = self.rules_of_store(store).map(str::to_owned) else { return Ok(()) };
+        self.0.retain(|name, _| !is_keep_rule(name) && !is_store_rule(name));
+        self.extend(&Self::of(options.split('&').filter_map(|rule| rule.split_once('=')))?);
+        Ok(())
     }
 
     /// Returns whether it was set.
@@ -140,6 +159,10 @@ impl PolicySettings {
 
     pub fn has_keep_rules(&self) -> bool {
         self.0.keys().any(|name| is_keep_rule(name))
+    }
+
+    pub fn has_store_rules(&self) -> bool {
+        self.0.keys().any(|name| is_store_rule(name))
     }
 
     pub fn rules(&self) -> Result<Rules> {

@@ -56,13 +56,12 @@ impl Policy {
         } else {
             keys_of(backups.iter().copied())
         };
-        let blank = Self { cluster_id: cluster_id.to_owned(), evidence, ..Self::default() };
+        let foundings = [rand::random()].into();
+        let blank =
+            Self { cluster_id: cluster_id.to_owned(), evidence, foundings, ..Self::default() };
         if let Some(own) = newest(store, catalogue, cluster_id).await? {
-            return Ok(Self {
-                origin: Origin::Stored,
-                is_unsaved: false,
-                ..own.inherited_by(&blank)
-            });
+            let is_unsaved = own.is_unsaved;
+            return Ok(Self { origin: Origin::Stored, is_unsaved, ..own.inherited_by(&blank) });
         }
         let mut inherited = Vec::new();
         for ancestor in family.iter().filter(|id| *id != cluster_id) {
@@ -125,7 +124,7 @@ impl Policy {
     }
 
     /// Writes it to each store whose copy is older, damaged or missing. Returns false, and must be read again, if another
-    /// host has written a newer one.
+    /// host has written a newer one, or a store has an unrelated one.
     ///
     /// # Errors
     /// No store has it afterwards.
@@ -137,8 +136,10 @@ impl Policy {
         let name = policy_object(&self.cluster_id);
         let mut copies = Vec::new();
         for copy in read_copies(store, &name).await? {
-            let written_at = decode(&copy)?.map(|policy| policy.written_at);
-            if written_at > Some(self.written_at) {
+            let stored = decode(&copy)?;
+            let written_at = stored.as_ref().map(|policy| policy.written_at);
+            let is_unrelated = stored.is_some_and(|it| !it.foundings.is_subset(&self.foundings));
+            if written_at > Some(self.written_at) || is_unrelated {
                 return Ok(false);
             }
             copies.push((copy, written_at));
@@ -189,6 +190,7 @@ fn keys_of<'a>(backups: impl Iterator<Item = &'a Manifest>) -> Evidence {
     Evidence { newest_keys, retired_keys, ..Evidence::default() }
 }
 
+/// The newest copy, with the protection that any store which was set up separately has had.
 async fn newest(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
@@ -198,8 +200,26 @@ async fn newest(
         return Ok(None);
     }
     let copies = read_copies(store, &policy_object(cluster_id)).await?;
-    let policies = copies.iter().map(decode).collect::<Result<Vec<_>>>()?;
-    Ok(policies.into_iter().flatten().max_by_key(|policy| policy.written_at))
+    let mut policies = Vec::new();
+    for copy in &copies {
+        policies.extend(decode(copy)?.map(|policy| Policy { origin: Origin::Stored, ..policy }));
+    }
+    policies.sort_by_key(|policy| policy.written_at);
+    let Some(mut newest) = policies.pop() else { return Ok(None) };
+    for other in &policies {
+        if !other.foundings.is_subset(&newest.foundings) {
+            newest.absorb(other);
+        }
+    }
+    for StoreCopy { store, .. } in copies.iter().filter(|copy| copy.object.is_none()) {
+        let catalogue = Catalogue::read(*store).await?;
+        let own = Box::pin(Policy::read(*store, &catalogue, cluster_id)).await?;
+        let is_related = own.is_founded() && own.foundings.is_subset(&newest.foundings);
+        if own.origin != Origin::New && !is_related {
+            newest.absorb(&own);
+        }
+    }
+    Ok(Some(newest))
 }
 
 /// `None` unless the leases agree. With several stores, each may have had another holder.

@@ -103,7 +103,7 @@ impl FromStr for Recipient {
 
     fn from_str(text: &str) -> Result<Self> {
         let text = text.trim();
-        if text.to_ascii_uppercase().starts_with(PRIVATE_PREFIX) {
+        if text.to_ascii_uppercase().contains(PRIVATE_PREFIX) {
             return Ok(Self::Secret);
         }
         if text.eq_ignore_ascii_case(NO_ENCRYPTION) {
@@ -139,6 +139,11 @@ impl Keys {
         }
         let identities = identity_file.map_or_else(|| Ok(Vec::new()), read_identities)?;
         Ok(Self { recipients, identities: Arc::new(identities) })
+    }
+
+    /// Replaces the private keys with those in the text of an identity file. `None` if it is no such text.
+    pub fn with_identities(&self, text: &str) -> Option<Self> {
+        Some(Self { identities: Arc::new(parse_identities(text)?), ..self.clone() })
     }
 
     /// Encrypts to those of a store's keys whose private key is here. The store's word is not enough for any other.
@@ -220,8 +225,7 @@ impl Keys {
     }
 }
 
-fn read_identities(path: &Path) -> Result<Vec<Identity>> {
-    let text = read_text(path)?;
+fn parse_identities(text: &str) -> Option<Vec<Identity>> {
     let lines =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let identities: Option<Vec<_>> = lines
@@ -230,7 +234,11 @@ fn read_identities(path: &Path) -> Result<Vec<Identity>> {
             classic.or_else(|| line.parse().map(|key| Identity::PostQuantum(Box::new(key))).ok())
         })
         .collect();
-    identities.filter(|identities| !identities.is_empty()).ok_or_else(|| {
+    identities.filter(|identities| !identities.is_empty())
+}
+
+fn read_identities(path: &Path) -> Result<Vec<Identity>> {
+    parse_identities(&read_text(path)?).ok_or_else(|| {
         BackupError::configuration(
             format!("{} contains no age identity", path.display()),
             "Use the file written by `age-keygen -o key.txt`.",
