@@ -14,7 +14,8 @@ use testbed::wait::{Polling, until};
 use crate::point_in_time::keys_in;
 use crate::rollbacks::{restore_from_snapshot, restored};
 use crate::support::{
-    Agent, Hook, QUORATE, Running, Stage, client, compact, delete_prefix, get_all, put, put_many,
+    Agent, Cluster, Hook, QUORATE, Running, Stage, client, compact, delete_prefix, get_all, put,
+    put_many, text,
 };
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -141,6 +142,29 @@ async fn a_rollback_of_etcd_starts_a_timeline() {
 #[ignore = "long"]
 async fn a_rollback_of_quorate_starts_a_timeline() {
     a_rollback_starts_a_timeline(QUORATE).await;
+}
+
+/// If every key was rewritten and compacted, nothing proves that a backup continues the timeline.
+#[tokio::test(flavor = "multi_thread")]
+async fn status_selects_an_earlier_period_across_its_timelines() {
+    let Stage { cluster, client, store, agent, dir, .. } = &mut start("3.7.4", 1).await;
+    let early = put_many(client, "churn", 3, 1).await.to_string();
+    let first = agent.back_up().await;
+    let old = first["cluster_id"].as_str().expect("an ID");
+    put_many(client, "churn", 3, 2).await;
+    compact(client, put_many(client, "churn", 3, 3).await).await;
+    assert_eq!(agent.back_up().await["cluster_id"], format!("{old}.2"));
+
+    cluster.kill(0);
+    let data_dir = dir.path().join("data");
+    store.backup(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
+    let restored = Cluster::boot("3.7.4", &data_dir, "default").await;
+    store.at(&restored).backup(&["now"]).await.ok();
+    let shown = store.backup(&["status", "-v"]).await.ok().stdout;
+    let words = Vec::from_iter(shown.split_whitespace());
+    assert!(words.windows(2).any(|pair| pair == ["--cluster-id", old]), "{shown}");
+    let restore = store.with("--data-dir", text(&dir.path().join("early")));
+    restore.backup(&["restore", "--cluster-id", old, "--revision", &early]).await.ok();
 }
 
 /// Under Kubernetes, there is always a compaction between two hourly backups.

@@ -128,6 +128,18 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     lab.hosts[0].run("! grep -rqsx secret /tmp /var/lib/quorate-recovery/work")?;
     let plan = as_operator(&lab.hosts[0], &format!("{script} --undo --dry-run"), &[], 0)?;
     ensure!(plan.contains("using the settings of quorate-backup-agent.service"));
+    // Without an agent, the undo borrows the store again.
+    let saved = "/etc/default/quorate-backup-agent";
+    let drop_ins = "/etc/systemd/system/quorate-backup-agent.service.d";
+    lab.hosts[0].run(&format!(
+        "systemctl disable --now quorate-backup-agent 2>&1; mv {saved} {drop_ins} /root/"
+    ))?;
+    let plan = as_operator(&lab.hosts[0], &format!("{script} --undo --dry-run"), &[SUDO], 0)?;
+    ensure!(plan.contains("using the backup store of node2"));
+    lab.hosts[0].run(&format!(
+        "mv /root/quorate-backup-agent {saved}; mv /root/quorate-backup-agent.service.d {drop_ins}
+         systemctl daemon-reload"
+    ))?;
     wait_for("the agent of node2 to follow", || {
         lab.hosts[1].run("quorate backup status | grep 'Next backup.*by node2'")
     })?;

@@ -5,15 +5,21 @@ use std::path::{Path, PathBuf};
 
 use age::secrecy::ExposeSecret;
 use anyhow::{Context, Result, ensure};
-use testbed::hosts::{Lab, Layout};
-use testbed::{MENU, Process, wait_for};
+use testbed::hosts::{Host, Lab, Layout, Plan};
+use testbed::{MENU, Process, Version, wait_for};
 
-use super::operator::{NONE, WAIT, dialogue, replicated_keys, start};
+use super::operator::{NONE, WAIT, dialogue, etcd, replicated_keys, run, start};
 
 const KEYS: &str =
     "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret";
 pub const ALL: [usize; 3] = [0, 1, 2];
 pub const COPY_ETCD: &str = "bash /opt/lab/server.sh /usr/local/bin";
+const INSTALL_PACKAGE: &str =
+    "cp /opt/debian-etcd/lib/systemd/system/etcd.service /lib/systemd/system/
+    cp /opt/debian-etcd/etc/default/etcd /etc/default/
+    useradd --system --user-group etcd
+    install --directory --owner etcd --group etcd --mode 700 /var/lib/etcd
+    systemctl enable --now etcd 2>&1";
 
 /// Returns the objects in the lab's bucket.
 pub fn wait_for_member_files(lab: &Lab, count: usize) -> Result<Vec<PathBuf>> {
@@ -33,11 +39,16 @@ struct Site {
     identity: age::pq::Identity,
     keys: Vec<String>,
     objects: Vec<PathBuf>,
+    /// As `recover` gets it.
+    store: &'static str,
 }
 
 impl Site {
     fn start(layout: Layout) -> Result<Self> {
-        let lab = start(layout)?;
+        Self::protect(start(layout)?)
+    }
+
+    fn protect(lab: Lab) -> Result<Self> {
         let s3 = lab.start_s3()?;
         let keys = replicated_keys(&lab, 3)?;
         let identity = age::pq::Identity::generate();
@@ -49,8 +60,8 @@ impl Site {
                 identity.to_public()
             ))?;
         }
-        let objects = wait_for_member_files(&lab, ALL.len())?;
-        Ok(Self { _s3: s3, lab, identity, keys, objects })
+        let objects = wait_for_member_files(&lab, lab.hosts.len())?;
+        Ok(Self { _s3: s3, lab, identity, keys, objects, store: "s3://backups/prod" })
     }
 
     fn lose_all_hosts(&mut self) -> Result<()> {
@@ -58,16 +69,21 @@ impl Site {
         for host in &self.lab.hosts {
             host.run("systemctl stop quorate-backup-agent")?;
         }
-        ALL.into_iter().try_for_each(|host| self.lab.replace_with_blank(host))?;
+        (0..self.lab.hosts.len()).try_for_each(|host| self.lab.replace_with_blank(host))?;
         let key = self.identity.to_string();
-        Ok(fs::write(self.lab.hosts[1].path("/root/age.key"), key.expose_secret())?)
+        Ok(fs::write(self.operators_host().path("/root/age.key"), key.expose_secret())?)
+    }
+
+    /// The second, if there are several.
+    fn operators_host(&self) -> &Host {
+        self.lab.hosts.get(1).unwrap_or(&self.lab.hosts[0])
     }
 
     fn on_all(&self, script: &str) -> Result<Vec<String>> {
         self.lab.hosts.iter().map(|host| host.run(script)).collect()
     }
 
-    /// On the second host, with only the bucket's address, its keys and the age key. Returns the screen as one line, and the
+    /// With only the bucket's address, its keys and the age key. Returns the screen as one line, and the
     /// number of answers.
     fn recover(&self, last: &[(&str, &str)], code: i32) -> Result<(String, usize)> {
         let endpoint = self.lab.s3_endpoint();
@@ -79,9 +95,11 @@ impl Site {
             ("private key", "age.key"),
         ];
         let script = format!(
-            "umask 027; AWS_EC2_METADATA_DISABLED=true quorate recover {WAIT} --store s3://backups/prod"
+            "umask 027; AWS_EC2_METADATA_DISABLED=true quorate recover {WAIT} --store {}",
+            self.store
         );
-        let done = dialogue(&self.lab.hosts[1], 160, &script, &[&access[..], last].concat(), code)?;
+        let done =
+            dialogue(self.operators_host(), 160, &script, &[&access[..], last].concat(), code)?;
         ensure!(!done.screen.contains("PRIVATE KEY"));
         let n_menus = done.screen.lines().filter(|line| line.starts_with("> ")).count();
         let shown = Vec::from_iter(done.screen.split_whitespace()).join(" ");
@@ -180,9 +198,8 @@ fn tuned_units_are_rebuilt_unless_their_files_have_a_foreign_path() -> Result<()
     site.check_whole()
 }
 
-#[test]
-#[ignore = "long"]
-fn a_changed_policy_does_not_turn_off_encryption() -> Result<()> {
+/// The hosts are blank, and the store's policy has lost its key. Returns that key too.
+fn site_without_a_key() -> Result<(Site, String)> {
     let mut site = Site::start(Layout::PlainUnit)?;
     site.lose_all_hosts()?;
     site.on_all(COPY_ETCD)?;
@@ -191,7 +208,39 @@ fn a_changed_policy_does_not_turn_off_encryption() -> Result<()> {
     let text = fs::read_to_string(&policy)?;
     ensure!(text.contains(&public));
     fs::write(&policy, text.replace(&public, "none"))?;
-    site.recover(&[], 0)?;
+    Ok((site, public))
+}
+
+#[test]
+#[ignore = "long"]
+fn encryption_stays_off_if_the_operator_has_turned_it_off() -> Result<()> {
+    let (site, _) = site_without_a_key()?;
+    let refusal =
+        site.lab.hosts[0].run("quorate rejoin --yes --endpoints 127.0.0.1:1 2>&1 || true")?;
+    let refusal = Vec::from_iter(refusal.split_whitespace()).join(" ");
+    ensure!(
+        refusal.contains("If systemd ran the member and the backups are encrypted"),
+        "{refusal}"
+    );
+    site.recover(&[("Did you do that", "yes")], 0)?;
+    site.on_all("systemctl is-active quorate-backup-agent; ! grep '^[^#]*ENCRYPT_TO=.*age1' /etc/default/quorate-backup-agent")?;
+    site.check_whole()
+}
+
+#[test]
+#[ignore = "long"]
+fn a_changed_policy_does_not_turn_off_encryption() -> Result<()> {
+    let (mut site, public) = site_without_a_key()?;
+    // Only the key is a request. The rules in an old note of the store's URL are not.
+    site.store = "'s3://backups/prod?keep-last=1'";
+    let (shown, _) = site.recover(&[("Did you do that", "")], 0)?;
+    ensure!(shown.contains("and turn encryption on again"));
+    let mut newest = std::process::Command::new("sh");
+    newest.current_dir(site.lab.dir().join("s3/backups/prod"));
+    let policy = testbed::output(newest.args(["-c", "cat $(ls -t */policy.json | head -1)"]))?;
+    let policy: serde_json::Value = serde_json::from_str(&policy)?;
+    let rules = &policy["policy"]["settings"]["keep in s3://backups/prod"];
+    ensure!(rules.as_str().is_some_and(|rules| rules.contains("keep-daily=7")), "{policy}");
     site.on_all(&format!("grep 'ENCRYPT_TO=.*{public}' /etc/default/quorate-backup-agent"))?;
     let mut find = std::process::Command::new("find");
     find.arg(site.lab.dir().join("s3/backups/prod"));
@@ -208,17 +257,48 @@ fn a_packages_settings_are_replaced_and_kept() -> Result<()> {
     site.lose_all_hosts()?;
     site.on_all("bash /opt/lab/server.sh /usr/bin")?;
     for host in &site.lab.hosts[..2] {
-        host.run(
-            "cp /opt/debian-etcd/lib/systemd/system/etcd.service /lib/systemd/system/
-             cp /opt/debian-etcd/etc/default/etcd /etc/default/
-             useradd --system --user-group etcd
-             install --directory --owner etcd --group etcd --mode 700 /var/lib/etcd
-             systemctl enable --now etcd 2>&1",
-        )?;
+        host.run(INSTALL_PACKAGE)?;
     }
     let (shown, _) = site.recover(&[], 0)?;
     ensure!(shown.matches("REPLACE /etc/default/etcd").count() == 2);
     ensure!(shown.matches("create the account etcd").count() == 1);
     site.lab.hosts[1].run("cmp /etc/default/etcd.before-* /opt/debian-etcd/etc/default/etcd")?;
+    site.check_whole()
+}
+
+/// Its peer URL is the default one, which the package's empty member has too.
+#[test]
+#[ignore = "long"]
+fn a_sole_member_gets_its_settings_back_from_under_a_package() -> Result<()> {
+    let plan = Plan::new(Layout::Systemd, etcd(Version::V3_6_18));
+    let lab = Lab::start(Plan { members: 1, api_servers: 0, ..plan })?;
+    lab.hosts[0].run(
+        "systemctl stop etcd; rm -r /var/lib/etcd/default
+         sed -i '/^ETCD_.*PEER/d; /^ETCD_INITIAL/d; s|https://127.0.0.1:2379,||' /etc/default/etcd
+         systemctl start etcd",
+    )?;
+    let settings = lab.hosts[0].run("grep ^ETCD_LISTEN_CLIENT_URLS /etc/default/etcd")?;
+    let mut site = Site::protect(lab)?;
+    site.lose_all_hosts()?;
+    site.on_all(&format!("bash /opt/lab/server.sh /usr/bin; {INSTALL_PACKAGE}"))?;
+
+    let (shown, _) = site.recover(&[], 0)?;
+    ensure!(shown.contains("REPLACE /etc/default/etcd"));
+    ensure!(site.on_all("cat /etc/default/etcd")?[0].contains(settings.trim()));
+    assert_eq!(site.lab.missing_keys(0, &site.keys)?, NONE);
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
+fn after_an_undo_no_reboot_founds_an_empty_cluster() -> Result<()> {
+    let mut site = Site::start(Layout::CfsslUnit)?;
+    site.lose_all_hosts()?;
+    site.on_all(COPY_ETCD)?;
+    site.recover(&[], 0)?;
+    ensure!(run(site.operators_host(), "recover --undo --yes")?.contains("rolled back"));
+    site.on_all("systemctl start --no-block etcd; sleep 2; ! pgrep -x etcd")?;
+
+    run(site.operators_host(), &format!("recover --yes {WAIT} --ssh node1 --ssh node3"))?;
     site.check_whole()
 }

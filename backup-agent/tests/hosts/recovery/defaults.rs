@@ -134,10 +134,9 @@ fn rolling_restarts_and_reboots_send_nothing() -> Result<()> {
         write_for(&site.lab, pause)?;
         site.lab.hosts[host].run("systemctl restart etcd")?;
         site.lab.wait_for_voters(&ALL)?;
-        let status =
-            "systemctl restart quorate-backup-agent; sleep 2; quorate backup status || true";
+        let status = "systemctl restart quorate-backup-agent; quorate backup status";
         let shown = site.lab.hosts[host].run(status)?;
-        ensure!(!shown.contains("waiting for the active agent"), "{shown}");
+        ensure!(shown.starts_with("OK"), "{shown}");
     }
     for host in ALL {
         write_for(&site.lab, pause)?;
