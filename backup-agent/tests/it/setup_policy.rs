@@ -311,14 +311,12 @@ async fn an_edit_that_no_agent_has_read_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_that_is_added_to_a_directory_needs_a_choice() {
+async fn a_bucket_that_is_added_needs_a_choice() {
     let site = Site::start().await;
-    let directory = format!("file://{}", text(&site.path("near")));
-    let host = site.service("a").at(&site.cluster).with("--drill-schedule", "off");
-    host.backup(&["setup", "--yes", "--store", &directory]).await.ok();
-    let both = site.host("a").with("--store", &directory);
+    site.setup("a", &format!("--yes --encrypt-to none {ONLY_SNAPSHOTS}")).await.ok();
+    let both = site.host("a").with("--store", &site.s3.store("offsite"));
     both.backup(&["setup", "--yes"]).await.fails_with(7, "whether to encrypt");
-    assert!(site.snapshots().is_empty());
+    assert!(!site.s3.object_path("offsite").exists());
     both.backup(&["setup", "--yes", "--encrypt-to", "none"]).await.ok();
     both.backup(&["setup", "--yes"]).await.ok();
 }

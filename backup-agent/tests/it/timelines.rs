@@ -151,6 +151,9 @@ async fn status_selects_an_earlier_period_across_its_timelines() {
     let early = put_many(client, "churn", 3, 1).await.to_string();
     let first = agent.back_up().await;
     let old = first["cluster_id"].as_str().expect("an ID");
+    let recorder = Running::recorder(agent, "1h");
+    store.wait_recording().await;
+    drop(recorder);
     put_many(client, "churn", 3, 2).await;
     compact(client, put_many(client, "churn", 3, 3).await).await;
     assert_eq!(agent.back_up().await["cluster_id"], format!("{old}.2"));

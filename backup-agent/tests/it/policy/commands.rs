@@ -120,8 +120,8 @@ async fn copy_keeps_plaintext_out_of_an_encrypted_store_without_a_policy() {
 async fn stores_that_were_set_up_separately_keep_their_protection() {
     let site = Site::start().await;
     let Site { stage, key } = &site;
-    let careful = site.host("a").with("--keep-within", "90d").with("--encrypt-to", key);
-    run_until_backed_up(&careful).await;
+    let careful = site.host("a").with("--encrypt-to", key);
+    run_until_backed_up(&careful.with("--keep-within", "90d")).await;
     careful.back_up().await;
     let kept = site.ids().await;
     let near = Agent::with_directory(&stage.path("near")).at(&stage.cluster);
