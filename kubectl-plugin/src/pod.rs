@@ -49,7 +49,8 @@ impl Pod {
         let mut conditions = items(&self.json["status"]["conditions"]);
         let is_unready = conditions
             .any(|condition| condition["type"] == "Ready" && condition["status"] == "False");
-        let is_node_lost = is_unready && self.is_ready();
+        let mut statuses = items(&self.json["status"]["containerStatuses"]);
+        let is_node_lost = is_unready && statuses.all(|status| status["ready"] == true);
         self.is_running() && !is_node_lost && self.json["metadata"]["deletionTimestamp"].is_null()
     }
 

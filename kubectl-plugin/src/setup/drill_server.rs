@@ -94,4 +94,20 @@ mod tests {
         remove(&mut template);
         assert_eq!(template["spec"], spec);
     }
+
+    #[test]
+    fn the_agent_is_reachable_although_the_members_image_is_missing() {
+        let waiting = json!({"waiting": {"reason": "ErrImagePull"}});
+        let statuses = json!([
+            {"name": "agent", "ready": true, "state": {"running": {}}},
+            {"name": NAME, "ready": false, "state": waiting},
+        ]);
+        let conditions = json!([{"type": "Ready", "status": "False"}]);
+        let pod = json!({
+            "spec": {"containers": [{"name": "agent"}, {"name": NAME}]},
+            "status": {"conditions": conditions, "containerStatuses": statuses},
+        });
+        assert!(has_failed(&pod));
+        assert!(Pod::of_template(&pod).is_reachable());
+    }
 }

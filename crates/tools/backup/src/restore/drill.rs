@@ -80,11 +80,10 @@ pub struct DrillReport {
 pub fn default_server(backup: Option<&Manifest>) -> Option<PathBuf> {
     let installed = backup.and_then(|backup| Some(backup.installation.as_ref()?.server));
     let server = backup.and_then(|backup| backup.source.server).or(installed);
-    let release = backup.and_then(|backup| minor_release(&backup.source.server_version));
+    let version = backup.map_or("", |backup| &backup.source.server_version);
     let find = |name: &str| {
-        // The pod's copy stays as it is when the cluster is upgraded, and etcd cannot open a later release's data.
         let copy = Path::new(DRILL_SERVER_DIR).join(name);
-        if copy.is_file() && release_of(&copy) >= release {
+        if copy.is_file() && can_open(&version_text(&copy), version) {
             return Some(copy);
         }
         find_program(Path::new(name)).ok()
@@ -92,9 +91,16 @@ pub fn default_server(backup: Option<&Manifest>) -> Option<PathBuf> {
     choose_server(server.unwrap_or(Server::Unknown), find)
 }
 
-fn release_of(server: &Path) -> Option<(u32, u32)> {
-    let printed = std::process::Command::new(server).arg("--version").output().ok()?.stdout;
-    minor_release(String::from_utf8_lossy(&printed).split_once("etcd Version: ")?.1)
+/// Empty if the server does not run.
+fn version_text(server: &Path) -> String {
+    let output = std::process::Command::new(server).arg("--version").output();
+    String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
+}
+
+/// A pod's copy stays as it is when the cluster is upgraded, and etcd cannot open a later release's data.
+fn can_open(version_text: &str, data_version: &str) -> bool {
+    let own = version_text.strip_prefix("etcd Version: ").and_then(minor_release);
+    own.is_some() && own >= minor_release(data_version)
 }
 
 fn minor_release(version: &str) -> Option<(u32, u32)> {
@@ -271,4 +277,17 @@ async fn write(client: &Client, state: &Materialized) -> Result<(), ClientError>
         }
     }
     client.kv().put(PutRequest { key: TEST_KEY.into(), ..PutRequest::default() }).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_etcd_is_used_until_the_cluster_has_a_later_minor_release() {
+        let etcd = "etcd Version: 3.6.18\nGit SHA: 1234567\n";
+        let versions = ["3.5.21", "3.6.30", "3.7.0"];
+        assert_eq!(versions.map(|version| can_open(etcd, version)), [true, true, false]);
+        assert!(!can_open("", ""));
+    }
 }
