@@ -32,7 +32,11 @@ pub fn ask_private_key(ui: &Ui, own: &Keys) -> Result<Option<PrivateKey>> {
             continue;
         }
         match read_answer(answer, own) {
-            Ok(key) => return Ok(Some(key)),
+            Ok(key) => {
+                // The prompt has appeared again for each pasted line, which looks like a failure.
+                ui.note("✓ Read the key.");
+                return Ok(Some(key));
+            }
             Err(error) => ui.note(format!("✗ {error}")),
         }
     }

@@ -256,7 +256,7 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
     parse_at_least(Duration::from_secs(1), text)
 }
 
-fn signal_error(error: std::io::Error) -> BackupError {
+pub(super) fn signal_error(error: std::io::Error) -> BackupError {
     BackupError::io("watch for signals in", std::path::Path::new("process"))(error)
 }
 

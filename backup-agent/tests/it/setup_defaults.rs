@@ -46,6 +46,31 @@ async fn a_new_bucket_gets_a_generated_key_and_the_certificates() {
     assert_shows(&listed.expect("an archive"), &["pki/ca.pem\n", "pki/server.key\n"]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ctrl_c_leaves_no_secret_behind() {
+    let site = Site::start().await;
+    let temporary = site.path("tmp");
+    let arguments = format!(
+        "backup setup --endpoints {} --store {} --s3-endpoint {} --s3-region us-east-1",
+        site.cluster.endpoints(),
+        site.s3.store("p"),
+        site.s3.url
+    );
+    let keys = crate::support::credentials();
+    let mut variables = Vec::from_iter(keys.iter().map(|(name, value)| (&**name, &**value)));
+    variables.push(("TMPDIR", text(&temporary)));
+    fs::create_dir_all(site.path("a/etc")).expect("created");
+    let answers = [
+        ("Access key ID", ""),
+        ("Encrypt", ""),
+        ("Paste the private key", SHOWN_KEY),
+        ("Webhook URL", "\x03"),
+    ];
+    let (code, screen) = crate::setup::converse(&site.path("a"), &arguments, &variables, &answers);
+    assert_eq!(code, Some(130), "{screen}");
+    assert_eq!(fs::read_dir(temporary).expect("setup has used it").count(), 0);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_must_choose_plaintext_and_gets_deltas_and_drills() {
     let site = Site::start().await;

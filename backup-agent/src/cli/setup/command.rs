@@ -5,7 +5,6 @@ use quorate_advice::{Call, Flag, Place, Step};
 use quorate_backup::backup::included;
 use quorate_backup::cluster_policy::SETTINGS;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::spool::Spool;
 use quorate_context::{Context, Output, Ui};
 use quorate_host::installation::Server;
 
@@ -158,13 +157,14 @@ impl SetupCommand {
             }
         }
         settings.unset_what_is_off();
+        let is_interactive = !self.flags.yes && ui.is_interactive();
         Ok(Dialogue {
             settings,
             installed: saved.clone(),
             policy: Preview::default(),
             saved,
             given,
-            is_interactive: !self.flags.yes && ui.is_interactive(),
+            is_interactive,
             has_copied_settings: self.flags.hosts.copied_settings,
             resumes_encryption: self.flags.hosts.resume_encryption,
             is_dry_run: self.flags.dry_run,
@@ -177,7 +177,7 @@ impl SetupCommand {
             report: Report::new(ui, self.flags.verbose),
             place: context.place.clone(),
             connection: context.connection.clone(),
-            scratch: Spool::open(&std::env::temp_dir())?,
+            scratch: super::scratch::open(is_interactive)?,
         })
     }
 }

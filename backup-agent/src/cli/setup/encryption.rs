@@ -172,6 +172,7 @@ fn generate(dialogue: &mut Dialogue) -> Result<()> {
         loop {
             let pasted = ui.ask_secret(question).ok_or(BackupError::Cancelled)?;
             if pasted.split_whitespace().any(|word| word == private) {
+                ui.note("✓ That is the key.");
                 break;
             }
             // The second line follows if both were pasted.

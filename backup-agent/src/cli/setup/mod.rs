@@ -28,6 +28,7 @@ mod protection;
 mod report;
 pub(super) mod s3_access;
 mod sandbox;
+mod scratch;
 mod settings;
 mod store;
 mod systemd;
