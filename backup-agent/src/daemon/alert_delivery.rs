@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use quorate_backup::notify::{Event, Notifier};
 use quorate_backup::store::SnapshotStore;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,6 +24,8 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(8);
 const CLAIM_DURATION: Duration = Duration::from_secs(60);
 /// After a failed attempt, the other agents have this long to try their webhooks.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// How long an event waits for the ledger. The agent with the webhook may be starting, as after a recovery.
+const LISTENER_WAIT: SignedDuration = SignedDuration::from_mins(3);
 
 pub(super) struct Delivery {
     /// The ledger as it was last read. It replaces one that is missing, as after a recovery or in an emptied store.
@@ -164,7 +166,15 @@ impl Delivery {
             ledger.expire(Timestamp::now());
             ledger.claim = self.next_claim(&ledger, notifier);
             let is_unwanted = observed.is_none() && !self.has_listener(notifier);
-            if is_unwanted || stored.as_ref() == Some(&ledger) {
+            if is_unwanted {
+                // Unlike a problem that lasts, a single event is not raised again.
+                self.pending.retain(|notice| {
+                    notice.effect == Effect::None
+                        && Timestamp::now().duration_since(notice.time) < LISTENER_WAIT
+                });
+                return Ok(());
+            }
+            if stored.as_ref() == Some(&ledger) {
                 self.pending.clear();
                 return Ok(());
             }

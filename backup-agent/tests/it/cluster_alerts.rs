@@ -329,6 +329,22 @@ async fn a_standbys_webhook_hears_of_a_key_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
+async fn an_agent_that_is_still_starting_hears_of_a_key_loss() {
+    let stage = Stage::start("3.7.4", 1).await;
+    put_many(&stage.client, "k", 20, 10).await;
+    let flags = ["--schedule=@every 2s", "--lease-duration=3s"];
+    let active = Observed::start(&stage.agent, &flags);
+    active.until_healthy("active").await;
+    delete_prefix(&stage.client, "k").await;
+    active.until(|status| status["key_loss"].is_string()).await;
+    sleep(ECHO_TIME).await;
+    let inbox = Inbox::start().await;
+    let _standby = Observed::start(&inbox.attach(&stage.agent), &flags);
+    inbox.wait_for("key_loss").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_standby_posts_what_the_active_agents_webhook_rejects() {
     let stage = Stage::start("3.7.4", 1).await;
     // A bot rejects the generic format.
