@@ -316,7 +316,7 @@ async fn a_bucket_that_is_added_needs_a_choice() {
     site.setup("a", &format!("--yes --encrypt-to none {ONLY_SNAPSHOTS}")).await.ok();
     let both = site.host("a").with("--store", &site.s3.store("offsite"));
     both.backup(&["setup", "--yes"]).await.fails_with(7, "whether to encrypt");
-    assert!(!site.s3.object_path("offsite").exists());
+    assert!(!site.settings("a").contains("offsite"));
     both.backup(&["setup", "--yes", "--encrypt-to", "none"]).await.ok();
     both.backup(&["setup", "--yes"]).await.ok();
 }

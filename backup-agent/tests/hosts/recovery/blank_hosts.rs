@@ -299,6 +299,7 @@ fn after_an_undo_no_reboot_founds_an_empty_cluster() -> Result<()> {
     ensure!(run(site.operators_host(), "recover --undo --yes")?.contains("rolled back"));
     site.on_all("systemctl start --no-block etcd; sleep 2; ! pgrep -x etcd")?;
 
-    run(site.operators_host(), &format!("recover --yes {WAIT} --ssh node1 --ssh node3"))?;
+    let again = format!("recover --yes {WAIT} --ssh node1,node3 --identity-file age.key");
+    run(site.operators_host(), &again)?;
     site.check_whole()
 }

@@ -32,7 +32,8 @@ fn set_up_backups(lab: &Lab) -> Result<String> {
     let identity = age::pq::Identity::generate();
     let (public, endpoint) = (identity.to_public(), lab.s3_endpoint());
     let setup = format!(
-        "{KEYS} quorate backup setup --store s3://backups/etcd/prod --s3-endpoint {endpoint} --encrypt-to {public}"
+        "{KEYS} quorate backup setup --store s3://backups/etcd/prod --s3-endpoint {endpoint} --encrypt-to {public} \
+         --drill-schedule off"
     );
     let questions = ["Region", "Access key", "Webhook URL"];
     let mut answers = Vec::from(questions.map(|question| (question, "")));
