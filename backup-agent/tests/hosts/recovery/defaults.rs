@@ -17,7 +17,7 @@ const QUORATE: &str = "AWS_EC2_METADATA_DISABLED=true quorate";
 const STORE: &str = "s3://backups/prod";
 const ANSWERS_MAX: usize = 9;
 /// Sets the length of the healthy run.
-const QUIET_MINUTES: &str = "QUORATE_QUIET_MINUTES";
+const QUIET_MINUTES: &str = "QUORATE_TEST_QUIET_MINUTES";
 
 struct Site {
     _s3: Process,
