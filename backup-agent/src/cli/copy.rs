@@ -1,5 +1,6 @@
 //! `copy`: copies missing backups and deltas between stores.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,13 +16,16 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::pin::Pin;
 use quorate_backup::format::timeline_name::{cluster_of, in_scope};
 use quorate_backup::resolve::find_backup;
-use quorate_backup::store::{SnapshotStore, replicas};
+use quorate_backup::store::{ReadAhead, SnapshotStore, replicas};
 use quorate_backup::system::spool::Spool;
-use quorate_context::{Context, Output};
+use quorate_context::{Context, Output, Ui};
 use serde::Serialize;
 
 use super::flags::StoreFlags;
 use super::print;
+
+/// What a backup counts as at least. Each copy has a progress bar, so only a few may run at once.
+const BACKUP_BYTES_MIN: u64 = 4 << 20;
 
 #[derive(Args, Debug)]
 pub struct CopyCommand {
@@ -68,12 +72,13 @@ impl CopyCommand {
         }
         // Afterwards, a store with backups but no policy would look like one whose rules are unknown.
         self.copy_policies(all.as_ref(), &catalogues).await?;
-        let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
         let mut is_in_sync = true;
         for (from_catalogue, from) in &catalogues {
-            for backup in &self.requested(from_catalogue)? {
-                for (to_catalogue, to) in &catalogues {
+            let requested = self.requested(from_catalogue)?;
+            for (to_catalogue, to) in &catalogues {
+                let mut missing = BTreeMap::<_, Vec<_>>::new();
+                for backup in &requested {
                     let is_missing =
                         |pin: &Pin| !to_catalogue.pins(&backup.id).any(|has| has == *pin);
                     for pin in from_catalogue.pins(&backup.id).filter(is_missing) {
@@ -83,16 +88,16 @@ impl CopyCommand {
                         || copied.iter().any(|copy: &CopiedBackup| {
                             copy.id == backup.id && copy.to == to.describe()
                         });
-                    is_in_sync &= is_present;
-                    if is_present || !admits(to.as_ref(), to_catalogue, backup).await? {
-                        continue;
+                    if !is_present {
+                        missing.entry(cluster_of(&backup.cluster_id)).or_default().push(backup);
                     }
-                    copy_backup(backup, from.as_ref(), to.as_ref(), spool.path()).await?;
-                    let (from, to) = (from.describe(), to.describe());
-                    if !ui.is_json() {
-                        ui.print(format!("{} copied from {from} to {to}", backup.id));
-                    }
-                    copied.push(CopiedBackup { id: backup.id.clone(), from, to });
+                }
+                is_in_sync &= missing.is_empty();
+                for (cluster, backups) in missing {
+                    let backups = admitted(to.as_ref(), to_catalogue, cluster, backups).await?;
+                    let size = |it: &&Manifest| it.snapshot.object_bytes().max(BACKUP_BYTES_MIN);
+                    let copy = |backup| self.copy_one(backup, from.as_ref(), to.as_ref(), ui);
+                    copied.extend(ReadAhead::new(backups, size, copy).finish().await?);
                 }
             }
         }
@@ -106,6 +111,23 @@ impl CopyCommand {
             Output::Table => {}
         }
         Ok(())
+    }
+
+    async fn copy_one(
+        &self,
+        backup: &Manifest,
+        from: &dyn SnapshotStore,
+        to: &dyn SnapshotStore,
+        ui: &Ui,
+    ) -> Result<CopiedBackup> {
+        let spool = Spool::open(&self.spool_dir)?;
+        copy_backup(backup, from, to, spool.path()).await?;
+        let copied =
+            CopiedBackup { id: backup.id.clone(), from: from.describe(), to: to.describe() };
+        if !ui.is_json() {
+            ui.print(format!("{} copied from {} to {}", copied.id, copied.from, copied.to));
+        }
+        Ok(copied)
     }
 
     async fn copy_all_deltas(
@@ -145,16 +167,9 @@ impl CopyCommand {
             let policy = Policy::read(to.as_ref(), to_catalogue, cluster_of(timeline)).await?;
             let deltas = from_catalogue.deltas_of(timeline).filter(is_requested);
             let deltas = deltas.filter(|delta| delta.is_encrypted() || !policy.is_encrypted());
-            for delta in deltas.filter(|delta| !coverage.includes(delta)) {
-                let read = read_delta(from.as_ref(), delta).await;
-                // The mark lets the next run copy the other deltas.
-                if matches!(read, Err(BackupError::Integrity { .. })) {
-                    quarantine_delta(from.as_ref(), delta).await;
-                }
-                let (bytes, _) = read?;
-                to.put_bytes(&delta.object, bytes).await?;
-                n_copied += 1;
-            }
+            let deltas = deltas.filter(|delta| !coverage.includes(delta));
+            let copy = |delta| copy_delta(delta, from.as_ref(), to.as_ref());
+            n_copied += ReadAhead::new(deltas, |delta| delta.size, copy).finish().await?.len();
         }
         Ok(n_copied)
     }
@@ -200,14 +215,33 @@ impl CopyCommand {
     }
 }
 
-/// Whether the policy in the store `to` accepts the backup. That store then locks it as the policy says.
-async fn admits(to: &dyn SnapshotStore, catalogue: &Catalogue, backup: &Manifest) -> Result<bool> {
-    let policy = Policy::read(to, catalogue, cluster_of(&backup.cluster_id)).await?;
+async fn copy_delta(
+    delta: &DeltaName,
+    from: &dyn SnapshotStore,
+    to: &dyn SnapshotStore,
+) -> Result<()> {
+    let read = read_delta(from, delta).await;
+    // The mark lets the next run copy the other deltas.
+    if matches!(read, Err(BackupError::Integrity { .. })) {
+        quarantine_delta(from, delta).await;
+    }
+    to.put_bytes(&delta.object, read?.0).await
+}
+
+/// The backups of one cluster that its policy in the store `to` accepts. That store then locks them as the policy says.
+async fn admitted<'a>(
+    to: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    cluster: &str,
+    mut backups: Vec<&'a Manifest>,
+) -> Result<Vec<&'a Manifest>> {
+    let policy = Policy::read(to, catalogue, cluster).await?;
     to.require_lock(policy.settings.lock()?);
-    let is_refused = backup.snapshot.recipients().is_none() && policy.is_encrypted();
-    if is_refused {
+    let is_refused =
+        |backup: &mut &Manifest| backup.snapshot.recipients().is_none() && policy.is_encrypted();
+    for backup in backups.extract_if(.., is_refused) {
         let store = to.describe();
         tracing::warn!("{} is not copied, because {store} takes only encrypted backups", backup.id);
     }
-    Ok(!is_refused)
+    Ok(backups)
 }

@@ -5,7 +5,16 @@ use bytes::Bytes;
 use crate::error::Result;
 use crate::format::delta::{DELTA_SIZE_MAX, DeltaName, parts_of};
 use crate::store::download::first_intact;
-use crate::store::{SnapshotStore, repeat_if_damaged};
+use crate::store::{ReadAhead, SnapshotStore, repeat_if_damaged};
+
+/// Like [`read_parts`], for a list of objects in any order.
+pub fn read_deltas<'a>(
+    store: &'a dyn SnapshotStore,
+    names: impl IntoIterator<Item = &'a DeltaName>,
+) -> ReadAhead<'a, (&'a DeltaName, Result<Vec<Bytes>>)> {
+    let read = move |name| async move { (name, read_parts(store, name).await) };
+    ReadAhead::new(names, |name| name.size, read)
+}
 
 /// Downloads a delta object and splits it into the deltas that it contains. With several stores, the first
 /// intact copy is used.

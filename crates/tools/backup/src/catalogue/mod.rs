@@ -15,5 +15,5 @@ pub mod succession;
 pub mod takeover;
 
 pub use contents::{Catalogue, UNFINISHED_AGE};
-pub use delta_parts::{read_delta, read_parts};
+pub use delta_parts::{read_delta, read_deltas, read_parts};
 pub use selector::BackupSelector;

@@ -6,14 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
-use futures::{StreamExt, stream};
+use futures::future::{OptionFuture, join_all};
 use jiff::{SignedDuration, Timestamp};
 
 use super::contents::{Catalogue, Timeline};
 use super::index::{Index, UNINDEXED_MAX, is_index};
 use crate::catalogue::notes::{Notes, notes_object};
-use crate::catalogue::quarantine::{delta_marker, quarantine_object, read_quarantine};
+use crate::catalogue::quarantine::{Quarantine, delta_marker, quarantine_object, read_quarantine};
 use crate::error::{BackupError, Result};
 use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
 use crate::format::checkpoint::{Checkpoint, checkpoint_object};
@@ -23,9 +22,10 @@ use crate::format::lease::{Holder, lease_object};
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{cluster_of, number, policy_object};
-use crate::store::{Replica, SnapshotStore, StoredObject, repeat_if_damaged, unreadable_directory};
+use crate::store::{
+    ReadAhead, Replica, SnapshotStore, StoredObject, repeat_if_damaged, unreadable_directory,
+};
 
-const CONCURRENT_READS: usize = 8;
 /// The largest checkpoint or lease that is read, in bytes.
 const STATE_SIZE_MAX: u64 = 64 << 10;
 /// An older lease does not show that its cluster is running.
@@ -86,13 +86,10 @@ impl Catalogue {
                 .extend(object.archive_class.clone().map(|class| (object.name.clone(), class)));
         }
         catalogue.backups.sort_by(|a, b| (a.started_at, &a.id).cmp(&(b.started_at, &b.id)));
-        for (name, timeline) in &mut catalogue.timelines {
-            timeline.deltas.sort();
-            timeline.read_state(store, name, &sizes).await?;
-            if sizes.contains_key(quarantine_object(name).as_str()) {
-                catalogue.quarantine.extend(read_quarantine(store, name).await);
-            }
-        }
+        let read = |(name, timeline)| Timeline::read_state(timeline, store, name, &sizes);
+        let timelines = catalogue.timelines.iter_mut().map(|(name, it)| (name.as_str(), it));
+        let quarantines = ReadAhead::new(timelines, |_| 0, read).finish().await?;
+        catalogue.quarantine.extend(quarantines.into_iter().flatten());
         for backup in &catalogue.backups {
             if let Some(what) = catalogue.quarantine.get(&backup.id) {
                 catalogue.damaged.push((backup.object(), what.clone()));
@@ -174,15 +171,17 @@ impl Catalogue {
     }
 
     /// Returns the IDs of all backups that have a manifest, readable or not.
-    async fn read_manifests(
+    async fn read_manifests<'a>(
         &mut self,
         store: &dyn SnapshotStore,
-        objects: &[StoredObject],
+        objects: &'a [StoredObject],
         sizes: &Sizes<'_>,
     ) -> Result<BTreeSet<BackupId>> {
         let mut index = Index::default();
-        for object in objects.iter().filter(|object| is_index(&object.name)) {
-            index.merge(Index::read(store, &object.name).await);
+        let indexes = objects.iter().filter(|object| is_index(&object.name));
+        let mut reads = ReadAhead::new(indexes, |it| it.size, |it| Index::read(store, &it.name));
+        while let Some(other) = reads.next().await {
+            index.merge(other);
         }
         // Each entry: the backup's ID, its manifest object, and the index's cached copy, if any.
         let mut manifests = Vec::new();
@@ -192,23 +191,22 @@ impl Catalogue {
             // Even a manifest that was moved away keeps its snapshot from being pruned as unfinished.
             with_manifest.insert(id.clone());
             if is_own(&object.name) {
-                manifests.push((id, object.clone(), index.take(object)));
+                manifests.push((id, object, index.take(object)));
             }
         }
-        let mut reads = stream::iter(manifests)
-            .map(|(id, object, copy)| async move {
-                match copy {
-                    Some(copy) => (id, Ok(copy), object, true),
-                    None => {
-                        let read = repeat_if_damaged(|_| read_manifest(store, &object.name)).await;
-                        (id, read, object, false)
-                    }
+        let read = |(id, object, copy): (_, &'a StoredObject, _)| async move {
+            match copy {
+                Some(copy) => (id, Ok(copy), object, true),
+                None => {
+                    let read = repeat_if_damaged(|_| read_manifest(store, &object.name)).await;
+                    (id, read, object, false)
                 }
-            })
-            .buffered(CONCURRENT_READS);
+            }
+        };
+        let mut reads = ReadAhead::new(manifests, |(_, object, _)| object.size, read);
         while let Some((id, read, object, is_indexed)) = reads.next().await {
             match read {
-                Ok(manifest) => self.add(manifest, object, is_indexed, sizes),
+                Ok(manifest) => self.add(manifest, object.clone(), is_indexed, sizes),
                 // Another agent has pruned it since the listing.
                 Err(BackupError::NotFound { .. }) => {}
                 Err(error) if error.is_unreadable_object() => {
@@ -223,7 +221,7 @@ impl Catalogue {
                         BackupError::Integrity { .. } => error.to_string(),
                         _ => format!("unreadable: {error}"),
                     };
-                    self.damaged.push((object.name, reason));
+                    self.damaged.push((object.name.clone(), reason));
                 }
                 Err(error) => return Err(error),
             }
@@ -305,21 +303,28 @@ impl Catalogue {
 }
 
 impl Timeline {
-    /// Reads the notes and the checkpoint. Call after the listing, so that the checkpoint is at least as new as the listed deltas.
+    /// Reads the notes and the checkpoint, and returns the damaged backups. Call after the listing, so that the checkpoint
+    /// is at least as new as the listed deltas.
     async fn read_state(
         &mut self,
         store: &dyn SnapshotStore,
         name: &str,
         sizes: &Sizes<'_>,
-    ) -> Result<()> {
-        if sizes.contains_key(notes_object(name).as_str()) {
-            self.notes = Notes::read(store, name).await?;
-        }
+    ) -> Result<Quarantine> {
+        self.deltas.sort();
+        let is_listed = |object: &str| sizes.contains_key(object);
         let checkpoint = checkpoint_object(name);
-        if sizes.contains_key(checkpoint.as_str()) {
-            self.checkpoint = newest_checkpoint(store, &checkpoint).await;
-        }
-        Ok(())
+        let notes = is_listed(&notes_object(name)).then(|| Notes::read(store, name));
+        let checkpoint = is_listed(&checkpoint).then(|| newest_checkpoint(store, &checkpoint));
+        let quarantine = is_listed(&quarantine_object(name)).then(|| read_quarantine(store, name));
+        let (notes, checkpoint, quarantine) = tokio::join!(
+            OptionFuture::from(notes),
+            OptionFuture::from(checkpoint),
+            OptionFuture::from(quarantine)
+        );
+        self.notes = notes.transpose()?.unwrap_or_default();
+        self.checkpoint = checkpoint.flatten();
+        Ok(quarantine.unwrap_or_default())
     }
 }
 

@@ -5,7 +5,7 @@ use quorate_proto::mvccpb::event::EventType;
 
 use super::materialize::{Materialized, Request};
 use super::resolver::{Target, resolve};
-use crate::catalogue::{Catalogue, read_parts};
+use crate::catalogue::{Catalogue, read_deltas};
 use crate::error::{BackupError, Result};
 use crate::format::delta::{Delta, by_revision, revision};
 use crate::format::manifest::Manifest;
@@ -67,12 +67,13 @@ impl Search {
         backup: &Manifest,
     ) -> Result<()> {
         let target = Target::RevisionFrom(backup.id.clone(), catalogue.recorded_until(backup));
-        for name in resolve(catalogue, None, &target)?.deltas {
-            if self.is_done() {
-                break;
-            }
-            for part in read_parts(request.store, &name).await? {
-                for batch in Delta::decode(&name, &part, request.keys)?.batches {
+        let plan = resolve(catalogue, None, &target)?;
+        let mut deltas = read_deltas(request.store, &plan.deltas);
+        while !self.is_done()
+            && let Some((name, parts)) = deltas.next().await
+        {
+            for part in parts? {
+                for batch in Delta::decode(name, &part, request.keys)?.batches {
                     by_revision(&batch.events).for_each(|events| self.feed(events));
                 }
             }

@@ -19,7 +19,7 @@ use super::rows::Rows;
 use super::shortfall::{known_revision, may_be_outdated};
 use crate::backup::import::ExternalSnapshot;
 use crate::catalogue::quarantine::{quarantine_delta, quarantine_if_damaged};
-use crate::catalogue::{Catalogue, read_parts};
+use crate::catalogue::{Catalogue, read_deltas};
 use crate::error::{BackupError, Result};
 use crate::format::delta::{Delta, DeltaName};
 use crate::format::encryption::Keys;
@@ -162,6 +162,18 @@ impl<'a> Attempts<'a> {
         }
     }
 
+    /// Takes the result of reading a delta that the plan needs, and quarantines the delta if it is damaged.
+    pub async fn parts_or_failure(
+        &self,
+        name: &DeltaName,
+        read: Result<Vec<Bytes>>,
+    ) -> Result<Vec<Bytes>, Failure> {
+        if self.request.may_mark && matches!(read, Err(BackupError::Integrity { .. })) {
+            quarantine_delta(self.request.store, name).await;
+        }
+        read.map_err(|error| classify_failure(&name.object, error, &self.scratch_dir))
+    }
+
     /// Prepares the next attempt, or returns the error if no other plan can avoid it.
     pub async fn recover_from(&mut self, failure: Failure) -> Result<()> {
         let (object, error) = match failure {
@@ -235,7 +247,8 @@ async fn execute(
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     Job::Download.require_space(plan.sizes(), scratch_dir)?;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
-    let mut content = fetch_base(attempts, plan, &file, purpose).await?;
+    let mut deltas = read_deltas(request.store, &plan.deltas);
+    let mut content = deltas.during(Box::pin(fetch_base(attempts, plan, &file, purpose))).await?;
     let (mut replay, auth_revision) = {
         let history = SnapshotHistory::open(&file, &content)?;
         (Replay::new(plan, &history)?, history.auth_revision()?)
@@ -244,9 +257,8 @@ async fn execute(
     let (mut rows, latest) = (Rows::create(scratch_dir)?, catalogue.latest_plausible_time());
     let progress =
         Progress::bytes("reading deltas", plan.deltas.iter().map(|name| name.size).sum());
-    for name in &plan.deltas {
-        let parts = download_delta(request, name).await;
-        let parts = parts.map_err(|error| classify_failure(&name.object, error, scratch_dir))?;
+    while let Some((name, read)) = deltas.next().await {
+        let parts = attempts.parts_or_failure(name, read).await?;
         let apply = |delta: &Delta, events: &[&Event]| {
             leases.extend(events, &delta.leases);
             rows.extend(events, &delta.leases)
@@ -256,7 +268,7 @@ async fn execute(
         }
         progress.add(name.size);
     }
-    drop(progress);
+    drop((deltas, progress));
     let mut base = base.clone();
     if replay.revision() > content.revision {
         if rows.clears_alarms() {
@@ -347,18 +359,9 @@ pub fn replay_object(
     replay.is_done(name, latest).map_err(|error| failure(error, undecrypted))
 }
 
-/// Returns the parts of a delta object, and quarantines it if it is damaged.
-pub(super) async fn download_delta(request: &Request<'_>, name: &DeltaName) -> Result<Vec<Bytes>> {
-    let parts = read_parts(request.store, name).await;
-    if request.may_mark && matches!(parts, Err(BackupError::Integrity { .. })) {
-        quarantine_delta(request.store, name).await;
-    }
-    parts
-}
-
 /// Decides whether an error allows a new plan without `object`. That is the case only if the object itself is
 /// permanently unreadable. A store outage is fatal, so that it cannot silently cause older data to be restored.
-pub(super) fn classify_failure(object: &str, error: BackupError, scratch_dir: &Path) -> Failure {
+fn classify_failure(object: &str, error: BackupError, scratch_dir: &Path) -> Failure {
     let is_local = matches!(&error, BackupError::Io { path, .. } if path.starts_with(scratch_dir));
     match error.is_unreadable_object() && !is_local {
         true => Failure::Unusable { object: object.to_owned(), error },

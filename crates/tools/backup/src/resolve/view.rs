@@ -12,13 +12,12 @@ use quorate_keyspace::{ChangeWriter, FileView, Selection, View};
 use quorate_proto::mvccpb::Event;
 
 use super::materialize::{
-    Attempts, Failure, Purpose, Request, classify_failure, download_delta, fetch_base,
-    recording_gap, replay_object,
+    Attempts, Failure, Purpose, Request, fetch_base, recording_gap, replay_object,
 };
 use super::replay::Replay;
 use super::resolver::{Plan, Target, extend_back};
-use crate::catalogue::Catalogue;
 use crate::catalogue::pins::KeyLoss;
+use crate::catalogue::{Catalogue, read_deltas};
 use crate::error::{BackupError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::delta::Delta;
@@ -100,7 +99,8 @@ async fn read(
 ) -> Result<(Viewed, Replay), Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
-    fetch_base(attempts, plan, &file, Purpose::Read).await?;
+    let mut deltas = read_deltas(request.store, &plan.deltas);
+    deltas.during(Box::pin(fetch_base(attempts, plan, &file, Purpose::Read))).await?;
     let (revision_of_base, compacted) = (base.snapshot.revision, base.snapshot.compact_revision);
     let mut replay = Replay::new(plan, &SnapshotHistory::at(&file, revision_of_base, compacted)?)?;
     let mut changes = ChangeWriter::new(scratch_dir).map_err(BackupError::from)?;
@@ -108,7 +108,9 @@ async fn read(
     let mut times = BTreeMap::new();
     let base_view = FileView::open_file(&file).map_err(BackupError::from)?;
     let mut reader = match listing {
-        Some(listing) => Some((listing.start(base, &base_view).await?, listing.selection)),
+        Some(listing) => {
+            Some((deltas.during(listing.start(base, &base_view)).await?, listing.selection))
+        }
         None => None,
     };
     let progress =
@@ -134,9 +136,8 @@ async fn read(
         Ok(())
     };
     let latest = catalogue.latest_plausible_time();
-    for name in &plan.deltas {
-        let parts = download_delta(request, name).await;
-        let parts = parts.map_err(|error| classify_failure(&name.object, error, scratch_dir))?;
+    while let Some((name, read)) = deltas.next().await {
+        let parts = attempts.parts_or_failure(name, read).await?;
         if replay_object(&mut replay, name, &parts, request.keys, latest, &mut apply)? {
             break;
         }

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::catalogue::{Catalogue, read_parts};
+use crate::catalogue::{Catalogue, read_deltas, read_parts};
 use crate::error::Result;
 use crate::format::delta::{DeltaName, join};
-use crate::store::SnapshotStore;
+use crate::store::{SnapshotStore, delete_all};
 
 /// Merging starts at this many small deltas.
 const SMALL_DELTAS_MIN: usize = 60;
@@ -80,8 +80,9 @@ async fn merge_group(
     group: &[DeltaName],
 ) -> Result<()> {
     let mut parts = Vec::new();
-    for name in group {
-        parts.extend(read_parts(store, name).await?);
+    let mut deltas = read_deltas(store, group);
+    while let Some((_, read)) = deltas.next().await {
+        parts.extend(read?);
     }
     let (name, bytes) = join(group, parts);
     // If the parts cannot be deleted, every prune gets here again, and must not add a version each time.
@@ -96,10 +97,7 @@ async fn merge_group(
         }
         return Err(error);
     }
-    for part in group {
-        store.delete(&part.object).await?;
-    }
-    Ok(())
+    delete_all(store, group.iter().map(|part| part.object.as_str()).collect()).await
 }
 
 #[cfg(test)]

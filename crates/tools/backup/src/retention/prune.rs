@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::catalogue::notes::Failure;
@@ -19,7 +20,7 @@ use crate::policy::{
     Decision, Reason, RetentionCandidate, RetentionPolicy, plan_retention, retention_reference,
 };
 use crate::resolve::{Target, resolve, windows};
-use crate::store::SnapshotStore;
+use crate::store::{ReadAhead, SnapshotStore, delete_all};
 
 /// What a prune will do.
 #[derive(Clone, Debug, serde::Serialize)]
@@ -305,12 +306,9 @@ pub async fn prune(
 }
 
 async fn is_pinned(store: &dyn SnapshotStore, backup: &Manifest) -> Result<bool> {
-    for pin in Pin::OF_BACKUP {
-        if store.stat(&pin.object(backup)).await?.is_some() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    let pins = Pin::OF_BACKUP.map(|pin| pin.object(backup));
+    let found = try_join_all(pins.iter().map(|pin| store.stat(pin))).await?;
+    Ok(found.iter().any(Option::is_some))
 }
 
 /// Deletes the plan's deltas, except those that were pinned since the plan was made.
@@ -330,50 +328,69 @@ async fn delete_deltas(
         let deltas = catalogue.deltas_of(timeline).filter(|delta| is_in(delta, &ranges));
         pinned.extend(deltas.map(|delta| &delta.object));
     }
-    for name in plan.deltas.iter().filter(|name| !pinned.contains(name)) {
-        store.delete(name).await?;
-    }
-    Ok(())
+    let expired = plan.deltas.iter().filter(|name| !pinned.contains(name));
+    delete_all(store, expired.map(String::as_str).collect()).await
 }
 
-/// Deletes each manifest first, so that an interrupted prune never leaves a manifest without its snapshot.
+/// What became of an expired backup.
+enum Outcome {
+    Deleted,
+    Pinned,
+    Locked(Locked),
+}
+
+/// Deletes the manifest first, so that an interrupted prune never leaves a manifest without its snapshot.
+async fn delete_backup(store: &dyn SnapshotStore, backup: &Manifest) -> Result<Outcome> {
+    let manifest = backup.object();
+    // Check the pins again, because the plan may be old: this agent may have been paused, or waiting at the
+    // confirmation prompt. The manifest's lock expires last, because the manifest was written last.
+    let (is_pinned, lock) = tokio::join!(is_pinned(store, backup), store.locked_until(&manifest));
+    if is_pinned? {
+        return Ok(Outcome::Pinned);
+    }
+    // In a versioned bucket, deleting a locked object would only hide it without freeing space.
+    if let Some(until) = lock? {
+        return Ok(Outcome::Locked(Locked { id: backup.id.to_string(), until }));
+    }
+    store.delete(&manifest).await?;
+    store.delete(&backup.snapshot.object).await?;
+    if backup.included.is_some() {
+        store.delete(&crate::backup::included::object(backup)).await?;
+    }
+    tracing::info!(id = %backup.id, taken_at = %backup.started_at, "backup pruned");
+    Ok(Outcome::Deleted)
+}
+
+/// Returns false if the object is locked.
+async fn delete_abandoned(store: &dyn SnapshotStore, name: &str) -> Result<bool> {
+    if store.locked_until(name).await?.is_some() {
+        return Ok(false);
+    }
+    store.delete(name).await?;
+    tracing::info!(%name, "snapshot of an interrupted run removed");
+    Ok(true)
+}
+
+/// Each stage starts only after the previous one has succeeded, so a backup that could not be deleted keeps its deltas.
 async fn execute(
     plan: &PrunePlan,
     catalogue: &Catalogue,
     store: &dyn SnapshotStore,
 ) -> Result<Pruned> {
     let mut pruned = Pruned::default();
-    for decision in plan.decisions.iter().filter(|decision| !decision.keep) {
-        let backup = catalogue.backups.iter().find(|backup| backup.id.as_str() == decision.id);
-        let Some(backup) = backup else { continue };
-        let manifest = backup.object();
-        // Check the pins again, because the plan may be old: this agent may have been paused, or waiting at the
-        // confirmation prompt.
-        if is_pinned(store, backup).await? {
-            continue;
+    let expired = plan.decisions.iter().filter(|decision| !decision.keep).filter_map(|decision| {
+        catalogue.backups.iter().find(|backup| backup.id.as_str() == decision.id)
+    });
+    let deletions = ReadAhead::new(expired, |_| 0, |backup| delete_backup(store, backup));
+    for outcome in deletions.finish().await? {
+        match outcome {
+            Outcome::Deleted => pruned.n_backups += 1,
+            Outcome::Pinned => {}
+            Outcome::Locked(locked) => pruned.locked.push(locked),
         }
-        // Check the manifest's lock, which expires last because the manifest was written last. In a versioned bucket,
-        // deleting a locked object would only hide it without freeing space.
-        if let Some(until) = store.locked_until(&manifest).await? {
-            pruned.locked.push(Locked { id: backup.id.to_string(), until });
-            continue;
-        }
-        store.delete(&manifest).await?;
-        store.delete(&backup.snapshot.object).await?;
-        if backup.included.is_some() {
-            store.delete(&crate::backup::included::object(backup)).await?;
-        }
-        tracing::info!(id = %backup.id, taken_at = %backup.started_at, "backup pruned");
-        pruned.n_backups += 1;
     }
-    for name in &plan.abandoned {
-        if store.locked_until(name).await?.is_some() {
-            continue;
-        }
-        store.delete(name).await?;
-        tracing::info!(%name, "snapshot of an interrupted run removed");
-        pruned.n_abandoned += 1;
-    }
+    let deletions = ReadAhead::new(&plan.abandoned, |_| 0, |name| delete_abandoned(store, name));
+    pruned.n_abandoned = deletions.finish().await?.into_iter().map(usize::from).sum();
     delete_deltas(plan, catalogue, store).await?;
     // Not every store can list unfinished uploads. Those need a bucket lifecycle rule.
     match store.sweep_unfinished(plan.unfinished_before).await {

@@ -9,6 +9,7 @@ pub(crate) mod generations;
 mod location;
 mod multi_store;
 mod options;
+mod read_ahead;
 mod s3;
 mod search;
 mod shared_pins;
@@ -24,6 +25,7 @@ pub use multi_store::MultiStore;
 pub use options::{
     AccessKeys, LOCK_DAYS_MAX, LockMode, ObjectLock, S3Checksum, S3Options, STORE_TIMEOUT,
 };
+pub use read_ahead::{REQUESTS_MAX, ReadAhead, delete_all};
 pub use s3::{AwsSettings, DETAILS, FoundKeys, KeyOrigin, S3Store, http_client};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{

@@ -8,6 +8,7 @@ use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_sdk_s3::Client;
+use aws_sdk_s3::config::retry::{RetryPartition, TokenBucket};
 use aws_sdk_s3::config::{
     Builder, RequestChecksumCalculation, ResponseChecksumValidation, SharedHttpClient,
 };
@@ -90,6 +91,10 @@ pub(super) async fn connect(bucket: &str, given: &S3Options) -> Result<Connectio
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
         .retry_classifier(RetryWhenBusy)
+        // By default all requests share 100 retries, which concurrent ones would use up early in a short outage.
+        .retry_partition(
+            RetryPartition::custom("s3").token_bucket(TokenBucket::unlimited()).build(),
+        )
         .force_path_style(options.path_style.unwrap_or_else(|| likely_path_style(&options)));
     // This also discards an endpoint that the SDK has read by itself.
     config.set_endpoint_url(options.endpoint.clone());

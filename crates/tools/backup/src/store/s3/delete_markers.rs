@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
-use futures::future::try_join_all;
 use jiff::Timestamp;
 
 use super::bucket::{S3Store, VersionCache, stored_object, timestamp};
@@ -16,10 +15,8 @@ use super::errors::{Action, is_declined};
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
-use crate::store::generations;
 use crate::store::snapshot_store::StoredObject;
-
-const CONCURRENT_LOOKUPS: usize = 16;
+use crate::store::{ReadAhead, generations};
 
 /// Where a page of a version listing starts: the key marker and the version ID marker.
 type Position = (Option<String>, Option<String>);
@@ -41,11 +38,8 @@ impl S3Store {
             self.hidden.cache().may_have_locks = Some(false);
             return Ok(Vec::new());
         };
-        let mut lock_ends = Vec::new();
-        for chunk in deleted.chunks(CONCURRENT_LOOKUPS) {
-            let lookups: Vec<_> = chunk.iter().map(|deleted| self.lock_end(deleted)).collect();
-            lock_ends.extend(try_join_all(lookups).await?);
-        }
+        let lookups = ReadAhead::new(&deleted, |_| 0, |deleted| self.lock_end(deleted));
+        let lock_ends = lookups.finish().await?;
         let (mut found, mut objects) = (VersionCache::default(), Vec::new());
         for (Deleted { key, version, object }, end) in deleted.into_iter().zip(lock_ends) {
             if end.is_some_and(|end| end > Timestamp::now()) {
