@@ -15,6 +15,7 @@ mod purpose;
 mod questions;
 mod rebuild;
 mod rebuild_screen;
+mod rebuild_secrets;
 mod rejoin;
 mod screen;
 mod states;

@@ -8,10 +8,8 @@ use quorate_context::Ui;
 use quorate_recovery::host::Needs;
 
 use super::rebuild::Target;
+use super::rebuild_secrets::visible_lines;
 use crate::cli::print::paths_by_directory;
-
-/// How the variables with a secret end.
-const SECRET_NAMES: [&str; 4] = ["PASSWORD=", "ETCDCTL_USER=", "SECRET=", "SECRET_ACCESS_KEY="];
 
 /// The files' contents, and then the changes on each host. Empty if nothing changes.
 pub fn files_text(ui: &Ui, targets: &[Target], id: &str) -> String {
@@ -30,7 +28,7 @@ pub fn files_text(ui: &Ui, targets: &[Target], id: &str) -> String {
                 }
                 None => {
                     contents += &ui.wrap("── ", &title);
-                    contents.extend(file.visible_text().into_iter().map(line));
+                    contents.extend(visible_lines(files, file).iter().map(|text| line(text)));
                     shown.push((&files.name, file));
                 }
             }
@@ -46,19 +44,8 @@ pub fn files_text(ui: &Ui, targets: &[Target], id: &str) -> String {
 
 /// A backslash stays single, because it continues a unit's line. Comments are shown, because they may be none.
 fn line(text: &str) -> String {
-    let text = without_secret(text);
     let parts = text.split('\\').map(|part| printable(part.replace('\t', " ").as_bytes()));
     format!("   {}\n", Vec::from_iter(parts).join("\\"))
-}
-
-/// Hides the value of a variable with a password, unless a shell could run a part of it.
-fn without_secret(line: &str) -> String {
-    let start = SECRET_NAMES.iter().find_map(|name| Some(line.find(name)? + name.len()));
-    let Some((name, value)) = start.map(|start| line.trim_end().split_at(start)) else {
-        return line.to_owned();
-    };
-    let is_inert = |letter: char| !letter.is_whitespace() && !"$`;|&<>()\\".contains(letter);
-    if value.chars().all(is_inert) { format!("{name}(hidden)") } else { line.to_owned() }
 }
 
 fn host_changes(files: &MemberFiles, needs: &Needs, id: &str) -> Vec<String> {
@@ -77,18 +64,4 @@ fn host_changes(files: &MemberFiles, needs: &Needs, id: &str) -> Vec<String> {
         lines.extend(each("not in the backups:", &files.left_out));
     }
     lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn passwords_are_hidden_but_commands_are_not() {
-        assert_eq!(line("ETCDCTL_USER='root:s3cret'"), "   ETCDCTL_USER=(hidden)\n");
-        assert!(!line("Environment=ETCD_DISCOVERY_PASSWORD=s3cret ").contains("s3cret"));
-        for shown in ["PASSWORD=a;reboot", "PASSWORD=a reboot", "ETCD_NAME=a"] {
-            assert!(line(shown).contains(shown));
-        }
-    }
 }
