@@ -82,14 +82,18 @@ impl Site {
     }
 
     /// In all directories of the store.
-    fn files(&self) -> Vec<PathBuf> {
-        let directories = fs::read_dir(self.s3.object_path("p")).into_iter().flatten().flatten();
+    fn files(&self, prefix: &str) -> Vec<PathBuf> {
+        let directories = fs::read_dir(self.s3.object_path(prefix)).into_iter().flatten().flatten();
         let files = directories.filter_map(|entry| entry.path().read_dir().ok()).flatten();
         files.flatten().map(|entry| entry.path()).collect()
     }
 
     fn snapshots(&self) -> BTreeSet<String> {
-        let names = self.files().into_iter().map(|file| text(&file).to_owned());
+        self.snapshots_in("p")
+    }
+
+    fn snapshots_in(&self, prefix: &str) -> BTreeSet<String> {
+        let names = self.files(prefix).into_iter().map(|file| text(&file).to_owned());
         names.filter(|name| name.contains(".snapshot.db")).collect()
     }
 
@@ -100,7 +104,7 @@ impl Site {
     }
 
     fn policy_file(&self) -> Option<PathBuf> {
-        self.files().into_iter().find(|file| file.ends_with("policy.json"))
+        self.files("p").into_iter().find(|file| file.ends_with("policy.json"))
     }
 
     fn document(&self) -> Value {
@@ -317,7 +321,9 @@ async fn a_bucket_that_is_added_needs_a_choice() {
     let both = site.host("a").with("--store", &site.s3.store("offsite"));
     both.backup(&["setup", "--yes"]).await.fails_with(7, "whether to encrypt");
     assert!(!site.settings("a").contains("offsite"));
+    assert_eq!(site.snapshots_in("offsite"), BTreeSet::new());
     both.backup(&["setup", "--yes", "--encrypt-to", "none"]).await.ok();
+    assert!(!site.snapshots_in("offsite").is_empty());
     both.backup(&["setup", "--yes"]).await.ok();
 }
 

@@ -92,7 +92,7 @@ impl PolicyStore {
         Ok(Preview {
             is_new: current.origin == Origin::New,
             is_derived: current.origin == Origin::Derived,
-            has_new_bucket: self.has_new_bucket().await?,
+            has_new_bucket: self.has_new_bucket(&current).await?,
             recipients: match current.encryption() {
                 Encryption::Keys(keys) => Some(keys),
                 Encryption::Off | Encryption::Undecided => None,
@@ -105,8 +105,11 @@ impl PolicyStore {
         })
     }
 
-    async fn has_new_bucket(&self) -> Result<bool> {
-        for replica in replicas(&self.store) {
+    async fn has_new_bucket(&self, current: &Policy) -> Result<bool> {
+        if self.store.replicas().is_empty() {
+            return Ok(self.store.directory().is_none() && current.origin == Origin::New);
+        }
+        for replica in self.store.replicas() {
             let store = replica.store.as_ref();
             if store.directory().is_none() && !replica.is_unavailable() {
                 let catalogue = Catalogue::read(store).await?;

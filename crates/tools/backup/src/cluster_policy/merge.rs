@@ -60,8 +60,8 @@ impl Policy {
             let is_key = *name == Flag::EncryptTo.name();
             let is_unset = !known.0.contains_key(name);
             let is_open = is_unset && (is_founder || is_key);
-            // Nobody has chosen a setting that is absent, such as the lock in a policy that was derived.
-            let is_addable = may_add || (is_unset && !is_keep_rule(name));
+            // A store of 0.4.0 does not show every setting, such as the lock.
+            let is_addable = may_add || (self.was_derived && is_unset && !is_keep_rule(name));
             let is_wrong_key =
                 is_key && (self.evidence.retired_keys.contains(value) || self.is_key_in_use());
             if is_edit {
@@ -73,7 +73,7 @@ impl Policy {
                 self.change(source, name, value);
             } else if is_unset && is_store_rule(name) {
                 // The store may be this host's alone, with backups that only its URL keeps.
-                self.change(source, name, &known.widened(value));
+                self.change(source, name, &known.widened(name, value));
             }
         }
         // Otherwise a single `now --encrypt-to` would stop the agents' backups.
@@ -93,7 +93,7 @@ impl Policy {
                 self.change(source, name, value);
             } else if is_store_rule(name) {
                 // Without a rule in the policy, the one in this host's URL would prune for all.
-                self.change(source, name, &self.settings.widened(value));
+                self.change(source, name, &self.settings.widened(name, value));
             }
         }
         for (name, value) in &requested.0 {
@@ -120,6 +120,7 @@ impl Policy {
         if other.is_founded() && !other.settings.rules().is_ok_and(|it| !it.retention.is_empty()) {
             self.keep_before = self.keep_before.max(Some(Timestamp::now()));
         }
+        self.was_derived |= other.was_derived;
         self.foundings.extend(&other.foundings);
         self.is_unsaved = true;
     }

@@ -161,12 +161,28 @@ fn a_newcomers_url_keeps_no_less_than_the_policy() {
 }
 
 #[test]
-fn a_lock_that_nobody_has_decided_on_is_added() {
-    let mut policy = founded_with("keep-daily=7");
-    policy.request(&host("a"), &settings("delta-every=10s"), &settings(""));
-    policy.declare(&host("b"), &settings("object-lock-days=30 keep-weekly=5"));
-    let expected = "keep-daily=7 delta-every=10s object-lock-days=30 encrypt-to=none";
-    assert_eq!(policy.settings, settings(expected));
+fn a_newcomer_adds_a_lock_only_to_a_derived_policy() {
+    for (was_derived, lock) in [(true, "object-lock-days=30"), (false, "")] {
+        let mut policy = Policy { was_derived, ..founded_with("keep-daily=7") };
+        policy.request(&host("a"), &settings("delta-every=10s"), &settings(""));
+        policy.declare(&host("b"), &settings("object-lock-days=30 keep-weekly=5"));
+        let expected = format!("keep-daily=7 delta-every=10s {lock} encrypt-to=none");
+        assert_eq!(policy.settings, settings(&expected));
+    }
+}
+
+#[test]
+fn combined_policies_keep_what_each_kept_in_a_store() {
+    let store = Replica::new(Arc::new(DirectoryStore::new("/b")), None);
+    let weak = "keep-last=2 store=/b?keep-last=3";
+    for strong in ["keep-daily=90", "keep-last=1 store=/b?keep-daily=90"] {
+        for (newer, older) in [(weak, strong), (strong, weak)] {
+            let mut policy = founded_with(newer);
+            policy.absorb(&founded_with(older));
+            let kept = policy.rules().unwrap().retention_in(&store);
+            assert_eq!(kept.counts(), [3, 0, 90, 0, 0], "{newer} and {older}");
+        }
+    }
 }
 
 #[test]

@@ -41,6 +41,9 @@ pub struct Policy {
     pub changed_at: Option<Timestamp>,
     /// Whether somebody has chosen a setting, as opposed to an agent that merely started with one.
     pub(super) is_settled: bool,
+    /// Whether it began as [`Origin::Derived`], and so may lack settings that only a host knows.
+    #[serde(default)]
+    pub(super) was_derived: bool,
     /// By source.
     pub(super) declarations: BTreeMap<String, Declaration>,
     /// A random number from its founding, and those of the policies that it has absorbed.

@@ -131,9 +131,10 @@ impl PolicySettings {
                 self.0.insert(name.clone(), value.clone());
             }
         }
-        for (name, value) in &other.0 {
-            if is_store_rule(name) && !self.0.contains_key(name) {
-                self.0.insert(name.clone(), self.widened(value));
+        let names = self.0.keys().chain(other.0.keys()).filter(|name| is_store_rule(name));
+        for name in Vec::from_iter(names.cloned()) {
+            if let Some(rules) = other.keep_rules_under(&name) {
+                self.0.insert(name.clone(), self.with_keep_rules(&name, &rules));
             }
         }
     }
@@ -206,18 +207,27 @@ impl PolicySettings {
         Ok((days > 0).then_some(ObjectLock { days, mode }))
     }
 
-    /// The rules of a store's URL, raised so that they keep what the common ones keep.
-    pub(super) fn widened(&self, options: &str) -> String {
-        let (Ok(common), Ok(Some(own))) = (self.retention(), parse_store_rules(options)) else {
-            return NO_STORE_RULES.to_owned();
-        };
-        if common.is_empty() {
-            return NO_STORE_RULES.to_owned();
+    /// The rules of a store's URL, raised so that they keep what that store keeps now. `name` is that of the store's rules.
+    pub(super) fn widened(&self, name: &str, options: &str) -> String {
+        match parse_store_rules(options) {
+            Ok(Some(own)) => self.with_keep_rules(name, &own),
+            _ => NO_STORE_RULES.to_owned(),
         }
-        let counts = own.counts().into_iter().zip(common.counts()).map(|(own, all)| own.max(all));
+    }
+
+    /// The store's own rules, or else the common ones. `None` if it keeps everything.
+    fn keep_rules_under(&self, name: &str) -> Option<RetentionPolicy> {
+        let own = self.0.get(name).and_then(|options| parse_store_rules(options).ok()?);
+        own.or_else(|| self.retention().ok()).filter(|rules| !rules.is_empty())
+    }
+
+    fn with_keep_rules(&self, name: &str, added: &RetentionPolicy) -> String {
+        let Some(kept) = self.keep_rules_under(name) else { return NO_STORE_RULES.to_owned() };
+        let counts =
+            added.counts().into_iter().zip(kept.counts()).map(|(one, other)| one.max(other));
         let counts = KEEP_RULES.iter().zip(counts).filter(|(_, count)| *count > 0);
         let mut rules = Vec::from_iter(counts.map(|(rule, n)| format!("{}={n}", rule.name())));
-        if let Some(within) = own.keep_within.max(common.keep_within) {
+        if let Some(within) = added.keep_within.max(kept.keep_within) {
             rules.push(format!("{}={}", Flag::KeepWithin.name(), duration_text(within)));
         }
         rules.join("&")

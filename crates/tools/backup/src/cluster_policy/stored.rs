@@ -91,6 +91,7 @@ impl Policy {
         }
         if last_leased.is_some() || !backups.is_empty() {
             self.origin = Origin::Derived;
+            self.was_derived = true;
         }
         self.evidence.is_partial = catalogue.is_partial();
         if self.evidence.is_partial {
