@@ -36,17 +36,19 @@ pub fn known_to(member: &MemberSurvey) -> Vec<Address> {
         if all.iter().any(|known| known.peer_urls.iter().any(|own| own == url)) {
             continue;
         }
-        let peer_urls = vec![url.to_owned()];
-        // The settings have no client URLs of others, whose ports are probably this member's.
-        let client_url = setup
-            .client_url()
-            .and_then(|own| moved_client_url(own, &setup.installation.peer_urls, &peer_urls));
         all.push(Address {
             name: name.to_owned(),
-            peer_urls,
-            client_urls: Vec::from_iter(client_url),
+            peer_urls: vec![url.to_owned()],
+            client_urls: Vec::new(),
             listed_by: ListedBy::Settings,
         });
+    }
+    // Settings have no client URLs of others, and neither has the data of a cluster that never formed. Their ports are
+    // probably this member's.
+    for address in all.iter_mut().filter(|address| address.client_urls.is_empty()) {
+        let own_peers = &setup.installation.peer_urls;
+        let guess = |own: &String| moved_client_url(own, own_peers, &address.peer_urls);
+        address.client_urls = Vec::from_iter(setup.client_url().and_then(guess));
     }
     all
 }

@@ -6,6 +6,7 @@
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use quorate_etcd_files::datadir::DataDir;
 use quorate_host::examination::supervisor_of;
 use quorate_host::installation::{Control, Kind, Product};
 
@@ -32,6 +33,11 @@ impl Unit<'_> {
     fn container(&self) -> Option<Container<'_>> {
         let own = self.member.installation.container.as_ref()?;
         Some(Container { member: self.member, engine: Engine(&own.runtime), name: &own.name })
+    }
+
+    fn has_data(&self) -> bool {
+        let member = &self.member.installation;
+        DataDir::new(&member.data_dir, member.wal_dir.as_deref()).member().exists()
     }
 
     fn hold_and_stop(&self) -> Result<()> {
@@ -86,7 +92,8 @@ impl Supervisor for Unit<'_> {
         Ok(Observed {
             container,
             was_started: is_started(self.unit)?,
-            was_held: hold_path(self.unit).exists(),
+            // An interrupted recovery leaves a hold too, but on a member that has data.
+            was_held: hold_path(self.unit).exists() && !self.has_data(),
             enable_command: if is_disabled {
                 quorate_advice::Supervisor::unit(self.unit).enable_command()
             } else {

@@ -10,7 +10,7 @@ use quorate_backup::format::manifest::MemberFacts;
 use quorate_client::EtcdError;
 use quorate_cluster::membership::{Membership, is_majority};
 use quorate_control::state::detect_members;
-use quorate_net::{is_wildcard, moved_client_url};
+use quorate_net::is_wildcard;
 use quorate_observe::member_address::Address;
 use quorate_observe::{ClusterId, MemberState, MemberView, Refusal, Standing};
 use tokio::time::timeout;
@@ -164,12 +164,6 @@ pub fn known_members(member: &MemberSurvey) -> Vec<String> {
     let setup = &member.setup;
     let known = known_to(member);
     let mut urls = Vec::from_iter(known.iter().flat_map(Address::endpoints));
-    // Data from a cluster that never formed has no client URLs. The others' ports are probably this member's.
-    for address in known.iter().filter(|address| address.client_urls.is_empty()) {
-        let own_peers = &setup.installation.peer_urls;
-        let guess = |own: &String| moved_client_url(own, own_peers, &address.peer_urls);
-        urls.extend(setup.client_url().and_then(guess));
-    }
     let mut peers = Vec::from_iter(known.into_iter().flat_map(|address| address.peer_urls));
     peers.retain(|url| !setup.installation.peer_urls.contains(url));
     urls.extend(container_endpoints(&peers));
