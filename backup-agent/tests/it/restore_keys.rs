@@ -22,7 +22,7 @@ use crate::support::{
 };
 
 const ETCD: &str = "3.7.4";
-/// The keys of [`Stage::lose_keys`] are restored in three batches. This key is in the second one.
+/// The keys of [`Stage::lose_keys`] are restored in three waves of batches. This key is in the second one.
 const TRIGGER_KEY: &str = "/k/240";
 
 async fn start(version: &str, flags: &[&str]) -> Stage {
@@ -36,9 +36,9 @@ impl Stage {
         self.agent.run(&Vec::from_iter(line.split(' '))).await
     }
 
-    /// Backs up 300 keys and deletes them. Returns what they were.
+    /// Backs up 400 keys and deletes them. Returns what they were.
     async fn lose_keys(&self) -> Vec<String> {
-        for n in 100..400 {
+        for n in 100..500 {
             put(&self.client, &format!("/k/{n}"), &format!("value-{n}")).await;
         }
         let keys = pairs(&self.client).await;
@@ -165,9 +165,11 @@ async fn writes_made_after_planning_are_not_overwritten() {
         let (leases, source_cluster) =
             (quorate_keyspace::restore::LeasePolicy::Keep, Some(source.cluster_id()));
         let options = Options { overwrite: true, delete_extra: true, leases, source_cluster };
-        let plan = Plan::new(&View::Live(source), &stage.client, &all, options, &progress)
-            .await
-            .expect("a plan");
+        let scratch = stage.path("scratch");
+        let plan =
+            Plan::new(&View::Live(source), &stage.client, &all, options, &scratch, &progress)
+                .await
+                .expect("a plan");
         put(&stage.client, "/extra", "theirs").await;
         let path = stage.path("undo");
         let mut journal = Journal::create(&path, &plan, &progress).await.expect("a journal");

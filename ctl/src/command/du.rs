@@ -5,7 +5,7 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer, usage as print_usage};
 use quorate_keyspace::usage::{self, Options, Usage};
-use quorate_keyspace::{DEFAULT_RATE, Error, FileView, Progress};
+use quorate_keyspace::{Error, FileView, Progress};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -31,7 +31,7 @@ pub struct Args {
     #[arg(long, value_name = "SNAPSHOT")]
     pub file: Option<PathBuf>,
     /// Read at most this many MiB per second from a live cluster; 0 means no limit
-    #[arg(long, value_name = "MIB", default_value_t = DEFAULT_RATE >> 20)]
+    #[arg(long, value_name = "MIB", default_value_t = 0)]
     rate: u64,
 }
 

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
+use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::proto::mvccpb;
-use quorate_client::{Client, ClientError, WatchOptions};
+use quorate_keyspace::{Change, ChangeKind, Error, LiveView, Progress, Selection, View};
 
 use super::Source;
 use super::query_worker::to_key_value;
@@ -15,10 +15,6 @@ use crate::query::{Deleted, Found, KeyValue};
 
 /// The number of revisions scanned in full. More would be expensive, because the member reads all keys in the range.
 const FULL_SCAN_REVISIONS: i64 = 10_000;
-
-/// The delay between two progress notifications. In some etcd releases, a single notification does not prove that the
-/// watch has caught up.
-const PROGRESS_DELAY: Duration = Duration::from_millis(250);
 
 /// If the full scan takes longer than this, fall back to sampling.
 const FULL_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,57 +29,25 @@ pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<De
     let current = source.range(request).await?.header.map_or(0, |header| header.revision);
     let from = (current - FULL_SCAN_REVISIONS).max(1);
     let member = source.best().await?;
-    let full_scan = scan_history(&member, key, from, current);
+    let full_scan = Box::pin(last_deletion(&member, key, from));
     match tokio::time::timeout(FULL_SCAN_TIMEOUT, full_scan).await {
-        Ok(Ok(Some(found))) => Ok(Some(found)),
+        Ok(Ok(Some(at))) => Ok(match key_state_at(source, key, at - 1).await? {
+            Found::Value(value) => Some(Deleted { value, at, is_last: true }),
+            Found::Nothing | Found::Compacted => None,
+        }),
         Ok(Ok(None)) => sample_history(source, key, from).await,
         Ok(Err(_)) | Err(_) => sample_history(source, key, current).await,
     }
 }
 
-/// Finds the last deletion between two revisions by replaying all of the key's events.
-async fn scan_history(
-    member: &Client,
-    key: &[u8],
-    from: i64,
-    to: i64,
-) -> Result<Option<Deleted>, ClientError> {
-    let mut options = WatchOptions {
-        key: key.to_vec().into(),
-        start_revision: from,
-        prev_kv: true,
-        fragment: true,
-        ..WatchOptions::default()
+/// The revision of the key's last change after `after`, if that is a deletion.
+async fn last_deletion(member: &Client, key: &[u8], after: i64) -> Result<Option<i64>, Error> {
+    let selection = Selection::key(key.to_vec().into());
+    let view = View::Live(LiveView::pin(member, &selection).await?);
+    let note = |last: &mut Option<i64>, change: Change<'_>| {
+        *last = (change.kind == ChangeKind::Deleted).then_some(change.revision);
     };
-    let mut watcher = member.watch().start(options.clone());
-    let (mut last, mut n_caught_up) = (None, 0);
-    // Stop after two progress notifications at or past `to`, with no event between them.
-    while n_caught_up < 2 {
-        let message = match watcher.next().await {
-            Some(Ok(message)) => message,
-            Some(Err(ClientError::Compacted { compact_revision })) => {
-                options.start_revision = compact_revision;
-                watcher = member.watch().start(options.clone());
-                continue;
-            }
-            Some(Err(error)) => return Err(error),
-            None => break,
-        };
-        let is_caught_up = message.header.is_some_and(|header| header.revision >= to);
-        if !message.events.is_empty() {
-            n_caught_up = 0;
-            last = message.events.into_iter().next_back();
-        } else if is_caught_up && !message.created {
-            n_caught_up += 1;
-        }
-        tokio::time::sleep(PROGRESS_DELAY).await;
-        if let Some(progress) = watcher.progress() {
-            progress.request();
-        }
-    }
-    let deletion = last.filter(|event| event.r#type() == mvccpb::event::EventType::Delete);
-    let found = deletion.and_then(|event| Some((event.kv?.mod_revision, event.prev_kv?)));
-    Ok(found.map(|(at, kv)| Deleted { value: to_key_value(kv, false), at, is_last: true }))
+    Ok(view.fold_changes(&selection, after, &Progress::default(), None, note).await?.0)
 }
 
 /// Samples the history before revision `newest` for a version of the key.

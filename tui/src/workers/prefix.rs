@@ -1,7 +1,8 @@
 //! Lists the direct children of a prefix without reading their descendants: only each branch's first key and count.
 //!
 //! etcd counts all keys in a range regardless of the limit, so the difference of two counts is the size of the branch
-//! between them. No request uses sorting, which would make etcd load the whole range.
+//! between them. Among many keys, those counts would take too long, so each branch is counted alone, and the next key is
+//! sought in a narrow window. No request uses sorting, which would make etcd load the whole range.
 //!
 //! A branch, or folder, is the keys that share the next path segment. A gap is a range that was counted but not listed.
 
@@ -9,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::prefix_end;
 use quorate_client::proto::etcdserverpb as pb;
+use quorate_keyspace::Seeker;
 use quorate_keyspace::usage::PREFIX_BYTES_MAX;
 
 use super::Source;
@@ -24,6 +26,9 @@ const LIMIT_SMALL: i64 = 4;
 /// A listing stops this long after its first response. The rest becomes a gap, which the screen requests if it is
 /// visible.
 const TIME_MAX: Duration = Duration::from_millis(700);
+/// Among many keys, it stops sooner once it has a screen of entries.
+const SCREEN_TIME: Duration = Duration::from_millis(50);
+const SCREEN_ENTRIES: usize = 48;
 /// The maximum search depth, in bytes beyond the prefix. etcd itself only limits keys by the request size.
 const DEPTH_MAX: usize = 512;
 
@@ -85,17 +90,26 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// The number of keys from `from` on, and the first `limit` of them.
     async fn read(&mut self, from: Vec<u8>, limit: i64) -> Result<(u64, Vec<KeyRow>), ReadError> {
+        self.read_window(from, self.to.clone(), limit).await
+    }
+
+    async fn read_window(
+        &mut self,
+        from: Vec<u8>,
+        to: Vec<u8>,
+        limit: i64,
+    ) -> Result<(u64, Vec<KeyRow>), ReadError> {
         let source = match &mut self.source {
             KeySource::Cluster(source) => source,
             KeySource::Index(entries) => {
-                let entries = in_range(entries, &from, &self.to);
+                let entries = in_range(entries, &from, &to);
                 let first = entries.iter().take(limit.unsigned_abs() as usize).map(KeyRow::from);
                 return Ok((entries.len() as u64, first.collect()));
             }
         };
         let request = pb::RangeRequest {
             key: from.into(),
-            range_end: self.to.clone().into(),
+            range_end: to.into(),
             limit,
             keys_only: true,
             serializable: true,
@@ -119,9 +133,15 @@ impl Reader<'_> {
         let begun = Instant::now();
         // The start of what has not been listed.
         let mut rest = from;
+        let mut seeker = Seeker::default();
+        let has_many = n_left > Seeker::KEYS_MIN;
         for n_reads in 1.. {
             let n_direct =
                 keys.iter().take_while(|row| branch_of(prefix, &row.key).is_none()).count();
+            if let [first, .., last] = &keys[..n_direct] {
+                seeker.pass(&first.key);
+                seeker.pass(&last.key);
+            }
             for row in keys.drain(..n_direct) {
                 (rest, n_left) = (key_after(row.key.clone()), n_left.saturating_sub(1));
                 entries.push(Entry::Key(row));
@@ -130,7 +150,9 @@ impl Reader<'_> {
                 return Ok(entries);
             }
             let branch = keys.first().and_then(|first| branch_of(prefix, &first.key));
-            if entries.len() >= PAGE_ENTRIES || (n_reads > 1 && begun.elapsed() > TIME_MAX) {
+            let has_screen = has_many && entries.len() >= SCREEN_ENTRIES;
+            let time_max = if has_screen { SCREEN_TIME } else { TIME_MAX };
+            if entries.len() >= PAGE_ENTRIES || (n_reads > 1 && begun.elapsed() > time_max) {
                 break;
             }
             // A branch ends with a slash, so there is always a key after it.
@@ -138,8 +160,13 @@ impl Reader<'_> {
                 Some(branch) => (prefix_end(branch).to_vec(), LIMIT_SMALL),
                 None => (rest.clone(), LIMIT_LARGE),
             };
+            let read = if n_left > Seeker::KEYS_MIN {
+                self.seek(&mut seeker, branch.as_deref(), &next, limit, n_left).await
+            } else {
+                self.read(next.clone(), limit).await
+            };
             let n_after;
-            (n_after, keys) = match self.read(next.clone(), limit).await {
+            (n_after, keys) = match read {
                 Err(_) if !entries.is_empty() => break,
                 read => read?,
             };
@@ -149,6 +176,35 @@ impl Reader<'_> {
         }
         entries.push(Entry::Gap { from: rest, to: self.to.clone(), n_keys: n_left });
         Ok(entries)
+    }
+
+    /// Like [`Reader::read`] from `next`, but counts only the `branch` that ends there. `n_left` includes that branch.
+    async fn seek(
+        &mut self,
+        seeker: &mut Seeker,
+        branch: Option<&[u8]>,
+        next: &[u8],
+        limit: i64,
+        mut n_left: u64,
+    ) -> Result<(u64, Vec<KeyRow>), ReadError> {
+        let to = Some(self.to.clone()).filter(|to| *to != [0]);
+        if let Some(branch) = branch {
+            seeker.pass(branch);
+            let end = to.as_deref().map_or(next, |to| next.min(to));
+            let (n_keys, _) = self.read_window(branch.to_vec(), end.to_vec(), 1).await?;
+            n_left = n_left.saturating_sub(n_keys);
+        }
+        if n_left > Seeker::KEYS_MIN {
+            // In a run of keys, a window should hold many.
+            let n_too_narrow = if branch.is_some() { 0 } else { 3 };
+            for end in seeker.window_ends(next, to.as_deref()).into_iter().skip(n_too_narrow) {
+                let (_, keys) = self.read_window(next.to_vec(), end.to_vec(), limit).await?;
+                if !keys.is_empty() {
+                    return Ok((n_left, keys));
+                }
+            }
+        }
+        self.read(next.to_vec(), limit).await
     }
 
     /// Finds a start key with at most one page of keys after it. The cost of a count grows with the number of keys

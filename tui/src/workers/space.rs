@@ -1,7 +1,7 @@
 //! Measures the space used under a prefix, and reports progress meanwhile.
 
 use quorate_keyspace::usage::{Options, of_cluster, of_file};
-use quorate_keyspace::{DEFAULT_RATE, FileView, Progress};
+use quorate_keyspace::{FileView, Progress};
 
 use super::Source;
 use super::tasks::{Replier, throttled};
@@ -15,7 +15,7 @@ const TOP_KEYS: usize = 200;
 
 pub async fn cluster_usage(source: &mut Source, prefix: Vec<u8>, replier: &Replier) -> Response {
     let member = source.best().await?;
-    let usage = of_cluster(&member, &options(prefix), DEFAULT_RATE, &progress(replier)).await;
+    let usage = of_cluster(&member, &options(prefix), 0, &progress(replier)).await;
     Ok(Reply::Usage(Box::new(usage.map_err(|error| error.to_string())?)))
 }
 

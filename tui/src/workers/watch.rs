@@ -29,7 +29,6 @@ pub(super) async fn watch(client: &Client, prefix: Vec<u8>, revision: i64, repli
             key: if prefix.is_empty() { vec![0] } else { prefix.clone() }.into(),
             range_end: prefix_end(&prefix),
             start_revision: start_at,
-            fragment: true,
             ..WatchOptions::default()
         };
         let mut watcher = client.watch().start(options);

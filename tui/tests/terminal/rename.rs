@@ -61,7 +61,9 @@ fn a_rename_and_its_undo_lose_no_key() {
         let rename = Transfer::Rename(NewPrefix { from: "/old/".into(), to: "/new/".into() });
         let selection = Selection::Prefix("/old/".into());
         let progress = Progress::default();
-        let plan = Plan::transfer(&rename, &client, &selection, &progress).await.expect("a plan");
+        let plan = Plan::transfer(&rename, &client, &selection, &std::env::temp_dir(), &progress)
+            .await
+            .expect("a plan");
         put(&client, "/old/1", "value 1, changed before the undo file").await;
         let path = directory.path().join("rename");
         drop(Journal::create(&path, &plan, &progress).await.expect("an undo file"));
@@ -72,7 +74,8 @@ fn a_rename_and_its_undo_lose_no_key() {
         put(&client, "/old/4", "theirs").await;
         put(&client, "/new/5", "value 5, changed under its new name").await;
         let journal = reopen(&path);
-        let plan = Plan::undo(journal, &client, &progress).await.expect("a plan");
+        let plan =
+            Plan::undo(journal, &client, &std::env::temp_dir(), &progress).await.expect("a plan");
         let path = directory.path().join("undo");
         drop(Journal::create(&path, &plan, &progress).await.expect("an undo file"));
         put(&client, "/old/6", "theirs").await;

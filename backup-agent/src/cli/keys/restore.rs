@@ -195,7 +195,9 @@ impl RestoreKeysCommand {
         let (mut plan, source) = match &self.undo {
             Some(path) => {
                 let progress = Progress::labelled("reading keys");
-                (Box::pin(Plan::undo(Journal::open(path)?, &client, &progress)).await?, None)
+                let plan =
+                    Plan::undo(Journal::open(path)?, &client, &self.source.spool_dir, &progress);
+                (Box::pin(plan).await?, None)
             }
             None => Box::pin(self.plan(&client, context))
                 .await
@@ -301,7 +303,8 @@ impl RestoreKeysCommand {
             leases: self.leases.unwrap_or_default(),
             source_cluster: source.cluster_id,
         };
-        let plan = Plan::new(&source.view, client, &selection, options, &progress).await?;
+        let scratch = &self.source.spool_dir;
+        let plan = Plan::new(&source.view, client, &selection, options, scratch, &progress).await?;
         drop(progress);
         if plan.steps.is_empty() && plan.skipped.is_empty() {
             source.reject_latest_after_changes()?;

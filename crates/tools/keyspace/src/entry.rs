@@ -20,6 +20,8 @@ pub struct Entry {
     pub(crate) digest: [u8; 16],
     /// With `mod_revision`, locates the value in a file.
     pub(crate) sub_revision: i64,
+    /// Where a plan has kept the value.
+    pub(crate) stashed_at: Option<u64>,
 }
 
 impl Entry {
@@ -36,7 +38,13 @@ impl Entry {
             size: kv.value.len() as u64,
             digest,
             sub_revision: 0,
+            stashed_at: None,
         }
+    }
+
+    pub(crate) fn with_value(&self, value: Bytes) -> KeyValue {
+        let Self { create_revision, mod_revision, version, lease, .. } = *self;
+        KeyValue { key: self.key.clone(), create_revision, mod_revision, version, value, lease }
     }
 
     /// Whether both have the same value and the same lease.

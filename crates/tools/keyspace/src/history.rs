@@ -108,13 +108,15 @@ pub struct Reader {
     /// The time of its last revision.
     group_time_ms: Option<i64>,
     written_since_group: HashSet<Bytes>,
+    /// The time of the last change that is not listed, while a later deletion might form a group with it.
+    unlisted_ms: Option<i64>,
     /// The deletions and the writes of the current revision, which joins a group as a whole or not at all.
     deletions: Option<Event>,
     writes: Vec<Bytes>,
 }
 
 impl Reader {
-    /// Reads the changes up to the view's revision. A live view needs read access to all keys.
+    /// Reads the changes up to the view's revision.
     pub async fn start(
         view: &View,
         selection: &Selection,
@@ -128,6 +130,12 @@ impl Reader {
         Ok(reader)
     }
 
+    /// For recorded changes whose predecessors, up to `unread_ms`, are not read. It lists only the events that a reader
+    /// of the whole history lists too, and [`History::complete_after`] says where they start.
+    pub fn after_unread(options: Options, unread_ms: i64) -> Self {
+        Self { unlisted_ms: Some(unread_ms), ..Self::new(options) }
+    }
+
     fn new(options: Options) -> Self {
         Self {
             options,
@@ -137,6 +145,7 @@ impl Reader {
             group: None,
             group_time_ms: None,
             written_since_group: HashSet::new(),
+            unlisted_ms: None,
             deletions: None,
             writes: Vec::new(),
         }
@@ -153,7 +162,13 @@ impl Reader {
         }
         // Later changes are listed even if a clock has jumped back.
         self.options.since_ms = None;
-        self.add(Change::of(kv, kv.mod_revision), Some(seen));
+        let change = Change::of(kv, kv.mod_revision);
+        self.unlisted_ms.take_if(|last| seen.at_ms - *last > GROUP_GAP_MS);
+        let Some(last) = &mut self.unlisted_ms else { return self.add(change, Some(seen)) };
+        if change.kind == ChangeKind::Deleted {
+            *last = seen.at_ms;
+        }
+        self.history.complete_after = self.history.complete_after.max(change.revision);
     }
 
     pub fn finish(mut self) -> History {
@@ -261,6 +276,20 @@ mod tests {
             groups("2-a 3-b 90-c", &[(2, 0), (3, 9000), (90, 9500)]),
             [(2, 2, 1), (3, 90, 2)]
         );
+    }
+
+    #[test]
+    fn a_group_that_may_have_begun_in_unread_changes_is_not_listed() {
+        let options =
+            Options { after: 1, until: i64::MAX, since_ms: None, limit: 9, groups_revisions: true };
+        let mut reader = Reader::after_unread(options, 0);
+        for (mod_revision, at_ms) in [(2, 1500), (3, 3000), (4, 6000), (5, 7000)] {
+            let deletion = KeyValue { key: "a".into(), mod_revision, ..KeyValue::default() };
+            reader.push(&deletion, Seen { at_ms, is_late: false });
+        }
+        let history = reader.finish();
+        let listed = history.all.events().map(|event| (event.first_revision, event.keys));
+        assert_eq!((history.complete_after, Vec::from_iter(listed)), (3, vec![(4, 2)]));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! - [`json`] exports keys to a file that opens as a view again.
 //! - [`restore`] writes keys from a view into a live cluster, without overwriting concurrent changes.
 //!
-//! Values are streamed or read on demand, so memory grows with the number of selected keys but not with their values.
+//! Values are streamed, read on demand or kept in a temporary file, so memory grows with the number of selected keys but not with their values.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
@@ -22,13 +22,14 @@ mod namespace;
 mod progress;
 pub mod restore;
 mod selection;
+mod stash;
 pub mod usage;
 mod view;
 
 pub use entry::{Change, ChangeKind, Entry};
 pub use error::{Error, Result};
 pub use file::{ChangeWriter, FileView};
-pub use live::{DEFAULT_RATE, LiveView, Pacer};
+pub use live::{LiveView, Pacer, Seeker};
 pub use namespace::Namespace;
 pub use progress::{Progress, Unit};
 pub use quorate_storage::data_dir_of_database;

@@ -51,6 +51,13 @@ impl Selection {
         }
     }
 
+    /// One range that covers the selection.
+    pub(crate) fn span(&self) -> KeyRange {
+        let ranges = self.ranges();
+        let start = ranges.first().map_or_else(|| successor(&[]), |range| range.start.clone());
+        KeyRange { start, end: ranges.last().and_then(|range| range.end.clone()) }
+    }
+
     /// Disjoint ranges in key order that cover the selection. They may also cover other keys.
     pub(crate) fn ranges(&self) -> Vec<KeyRange> {
         let span = |first: &Bytes, last: &Bytes| KeyRange {

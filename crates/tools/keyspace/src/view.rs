@@ -56,7 +56,7 @@ impl View {
             Self::File(view) => {
                 let (view, selection, progress) =
                     (view.clone(), selection.clone(), progress.clone());
-                blocking(move || view.entries(&selection, &progress)).await
+                blocking(move || view.entries(&selection, None, &progress)).await
             }
             Self::Live(view) => view.entries(selection, progress).await,
         }

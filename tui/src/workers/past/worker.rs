@@ -239,20 +239,25 @@ impl Task {
             safeguards.encryption = current;
         }
         let new = |plan: Plan| Steps::New { plan: Box::new(plan), undo_file };
+        let scratch = &std::env::temp_dir();
         let steps = match restore {
             Restore::Keys(restore) => {
                 let source = self.resources.index(restore.from.query_id)?.view();
                 let source = source.at(restore.revision).map_err(|error| error.with_hint())?;
                 let selection = restore.selection.to_selection();
-                Plan::new(&source, &client, &selection, restore.options(), &progress).await.map(new)
+                Plan::new(&source, &client, &selection, restore.options(), scratch, &progress)
+                    .await
+                    .map(new)
             }
             Restore::Transfer(keys) => {
                 let selection = keys.selection.to_selection();
-                Plan::transfer(&keys.transfer, &client, &selection, &progress).await.map(new)
+                Plan::transfer(&keys.transfer, &client, &selection, scratch, &progress)
+                    .await
+                    .map(new)
             }
             Restore::Undo(file) => {
                 let undone = Journal::open(file).map_err(|error| error.with_hint())?;
-                Plan::undo(undone, &client, &progress).await.map(new)
+                Plan::undo(undone, &client, scratch, &progress).await.map(new)
             }
             Restore::Resume(file) => Journal::open(&absolute(file)?).map(Steps::Saved),
         };

@@ -9,10 +9,19 @@ use quorate_etcd_files::snapfile::compact_revision;
 use quorate_proto::mvccpb::KeyValue;
 
 use super::FileView;
+use crate::stash::Stash;
 use crate::{Change, Entry, Error, Progress, Result, Selection};
 
+const SMALL_VALUE_BYTES: usize = 256;
+
 impl FileView {
-    pub(crate) fn entries(&self, selection: &Selection, progress: &Progress) -> Result<Vec<Entry>> {
+    /// Small values go into `stash`, because looking one up again would cost more than copying it.
+    pub(crate) fn entries(
+        &self,
+        selection: &Selection,
+        mut stash: Option<&mut Stash>,
+        progress: &Progress,
+    ) -> Result<Vec<Entry>> {
         if self.revision < self.oldest_complete_revision()? {
             return Err(Error::Compacted(self.revision));
         }
@@ -22,9 +31,14 @@ impl FileView {
             if kv.version == 0 {
                 entries.remove(&kv.key);
             } else {
-                let entry = Entry { sub_revision: at.sub, ..Entry::of(kv) };
+                let mut entry = Entry { sub_revision: at.sub, ..Entry::of(kv) };
+                if let Some(stash) = stash.as_mut().filter(|_| kv.value.len() <= SMALL_VALUE_BYTES)
+                {
+                    stash.keep(&mut entry, &kv.value)?;
+                }
                 entries.insert(entry.key.clone(), entry);
             }
+            Ok(())
         })?;
         Ok(entries.into_values().collect())
     }
@@ -56,6 +70,7 @@ impl FileView {
             if at.main > after {
                 visit(Change::of(kv, at.main));
             }
+            Ok(())
         })?;
         Ok(after)
     }
@@ -65,12 +80,12 @@ impl FileView {
         &self,
         selection: &Selection,
         progress: &Progress,
-        mut visit: impl FnMut(Revision, &KeyValue),
+        mut visit: impl FnMut(Revision, &KeyValue) -> Result<()>,
     ) -> Result<()> {
         for database in std::iter::once(&self.database).chain(&self.appended) {
             Self::scan(database, progress, |row| {
                 if row.at.revision.main <= self.revision && selection.contains(row.key) {
-                    visit(row.at.revision, &decode(row.encoded.clone())?);
+                    visit(row.at.revision, &decode(row.encoded.clone())?)?;
                 }
                 Ok(())
             })?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_etcd_files::Error as FileError;
-use quorate_etcd_files::bbolt::Database;
+use quorate_etcd_files::bbolt::{Database, ImageWriter};
 use quorate_etcd_files::datadir::{Access, FileLock, TailPolicy};
 use quorate_etcd_files::disk::{Disk, File, OsDisk};
 use quorate_etcd_files::rows::bucket;
@@ -87,6 +87,20 @@ impl FileView {
             _lock: Arc::new(lock),
             export: None,
         })
+    }
+
+    /// A view without keys, to which a [`super::ChangeWriter`] can add some.
+    pub fn empty(scratch: &Path) -> Result<Self> {
+        let export = private_directory(scratch)?;
+        let file = export.path().join("empty.db");
+        let write = || {
+            let mut image = ImageWriter::new(Vec::new());
+            image.begin_bucket(bucket::KEY)?;
+            let (pages, layout) = image.finish()?;
+            std::fs::write(&file, [&layout.head()[..], &pages].concat())
+        };
+        write().map_err(Error::Scratch)?;
+        Ok(Self { export: Some(Arc::new(export)), ..Self::open_file(&file)? })
     }
 
     fn open_key_file(path: &Path, scratch: &Path) -> Result<Self> {

@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, BufWriter, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -134,7 +134,7 @@ impl Parsed {
     }
 
     fn write_database(mut self, path: &Path, revision: i64) -> io::Result<()> {
-        let mut spool = self.spool.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let spool = self.spool.into_inner().map_err(io::IntoInnerError::into_error)?;
         let mut file = File::options().write(true).create_new(true).owner_only().open(path)?;
         file.seek(SeekFrom::Start(Layout::HEAD_BYTES))?;
         let mut image = ImageWriter::new(BufWriter::new(file));
@@ -142,8 +142,7 @@ impl Parsed {
         self.rows.sort_by_key(|row| row.revision);
         for (row, sub) in self.rows.iter().zip(0..) {
             let mut encoded = vec![0; row.length];
-            spool.seek(SeekFrom::Start(row.offset))?;
-            spool.read_exact(&mut encoded)?;
+            quorate_files::read_exact_at(&spool, &mut encoded, row.offset)?;
             image.push(&Revision { main: row.revision, sub }.encode(), &encoded)?;
         }
         // Earlier revisions count as compacted, because the file lacks their values and deleted keys.

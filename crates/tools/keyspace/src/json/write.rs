@@ -1,7 +1,6 @@
 //! Writes the selected keys of a view to a key file. The file gets its name only once it is complete.
 
 use std::io::{self, BufWriter, Write};
-use std::ops::ControlFlow;
 use std::path::Path;
 
 use quorate_proto::mvccpb::KeyValue;
@@ -49,29 +48,12 @@ pub async fn export(
     };
     match view {
         View::Live(live) => {
-            let mut result = Ok(());
-            let mut done = 0;
-            let visit = |page: &[KeyValue], total: u64| {
-                let mut selected = page.iter().filter(|kv| selection.contains(&kv.key));
-                result = selected.try_for_each(&mut push);
-                done += page.len() as u64;
-                progress.report(Unit::Keys, done, total);
-                if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            };
-            live.scan_pages(selection, visit).await?;
-            result?;
+            live.try_scan(selection, progress, push).await?;
         }
         View::File(_) => {
             let entries = view.entries(selection, progress).await?;
             for (entry, done) in entries.iter().zip(1..) {
-                push(&KeyValue {
-                    key: entry.key.clone(),
-                    create_revision: entry.create_revision,
-                    mod_revision: entry.mod_revision,
-                    version: entry.version,
-                    value: view.value(entry).await?,
-                    lease: entry.lease,
-                })?;
+                push(&entry.with_value(view.value(entry).await?))?;
                 progress.report(Unit::Keys, done, entries.len() as u64);
                 // Reading a file never waits, so the export could not be cancelled otherwise.
                 tokio::task::yield_now().await;
@@ -109,7 +91,8 @@ impl Writer {
         let path = std::path::absolute(path)?;
         let mut builder = tempfile::Builder::new();
         builder.prefix("quorate-keys-").suffix(".partial");
-        let mut file = BufWriter::new(builder.tempfile_in(path.parent().unwrap_or(&path))?);
+        let file = builder.tempfile_in(path.parent().unwrap_or(&path))?;
+        let mut file = BufWriter::with_capacity(1 << 20, file);
         file.write_all(br#"{"header":"#)?;
         serde_json::to_writer(&mut file, &header)?;
         Ok(Self { file, written: 0 })

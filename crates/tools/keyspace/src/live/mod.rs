@@ -3,7 +3,11 @@
 mod changes;
 mod pacer;
 mod pager;
+mod scan;
 mod view;
+mod window;
 
+pub(crate) use changes::{ChangeReader, Wanted};
 pub use pacer::Pacer;
-pub use view::{DEFAULT_RATE, LiveView};
+pub use view::LiveView;
+pub use window::Seeker;

@@ -1,86 +1,127 @@
 //! Chooses the range and the limit of each request of a scan. No I/O.
 //!
-//! etcd counts every key in the requested range, whatever the limit. Requesting "the rest of the prefix" for each page
-//! would therefore take quadratic time on the server. Instead, each request covers a window that is expected to hold a
-//! few pages. A key's bits are read as a fraction between 0 and 1 (`\x80` is 1/2), and a window is `2^-precision` wide.
-//! It narrows when it held too many keys, and widens when it held too few.
+//! Requesting "the rest of the prefix" for each page would take quadratic time on the server. Instead, each request covers
+//! a [window](super::window) that is expected to hold a few pages. It narrows when it held too many keys, and widens when it
+//! held too few.
 
 use bytes::Bytes;
 use quorate_proto::mvccpb::KeyValue;
 
+use super::window::{Spacing, WIDEN_BITS, common_bits, window_end};
 use crate::selection::{KeyRange, successor};
 
-/// The response size that the limit aims for.
-const PAGE_BYTES: u64 = 2 << 20;
 /// The first page is small, because the size of the values is still unknown.
 const FIRST_LIMIT: u64 = 4;
-/// etcd cannot limit a response by size, so this bounds the response size when large values follow small ones. It is
-/// the page size of `kubectl`.
-const LIMIT_MAX: u64 = 500;
-/// A window with more keys than this is narrowed.
-const WINDOW_KEYS_MAX: u64 = 8 * LIMIT_MAX;
-/// An empty window widens by this many bits.
-const WIDEN_BITS: usize = 4;
+/// A window with more pages than this is narrowed.
+const WINDOW_PAGES_MAX: u64 = 4;
+/// This many empty windows in a row are a gap between two groups of keys.
+const GAP_WINDOWS: usize = 4;
 /// After this many empty windows in a row the step grows, so that very long keys do not cause thousands of requests.
 const EMPTY_WINDOWS_MAX: usize = 32;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PageSize {
+    /// etcd cannot limit a response by size, so only this bounds it when large values follow small ones.
+    pub keys: u64,
+    /// The response size that the limit aims for.
+    bytes: u64,
+}
+
+impl PageSize {
+    /// Takes a member about a millisecond.
+    pub const SMALL: Self = Self { keys: 300, bytes: 256 << 10 };
+    /// As many keys as a page of `kubectl`.
+    pub const USUAL: Self = Self { keys: 500, bytes: 2 << 20 };
+    pub const LARGE: Self = Self { keys: 8000, bytes: 2 << 20 };
+
+    fn window_keys(self) -> u64 {
+        WINDOW_PAGES_MAX * self.keys
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Pager {
     /// The part of the range that has not been read.
     rest: KeyRange,
-    /// The number of keys in `rest`. It is only an estimate if the scan has moved on to a newer revision.
-    remaining: u64,
+    remaining: Option<u64>,
     is_done: bool,
     limit: u64,
     /// 0 makes the window cover all of `rest`.
     precision: usize,
     empty_windows: usize,
+    last_key: Bytes,
+    spacing: Spacing,
 }
 
 impl Pager {
-    /// `count` is the number of keys in `range`.
-    pub fn new(range: KeyRange, count: u64) -> Self {
-        let (limit, is_done) = (FIRST_LIMIT, count == 0);
-        Self { rest: range, remaining: count, is_done, limit, precision: 0, empty_windows: 0 }
+    pub fn new(range: KeyRange) -> Self {
+        Self {
+            rest: range,
+            remaining: None,
+            is_done: false,
+            limit: FIRST_LIMIT,
+            precision: 0,
+            empty_windows: 0,
+            last_key: Bytes::new(),
+            spacing: Spacing::default(),
+        }
     }
 
-    /// The window and the limit of the next request, or `None` when all keys have been read.
-    pub fn next(&self) -> Option<(KeyRange, u64)> {
+    pub fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// The number of keys that have not been read, which the first response tells. It is only an estimate if the scan has
+    /// moved on to a newer revision.
+    pub fn remaining(&self) -> Option<u64> {
+        self.remaining
+    }
+
+    /// The window and the limit of the next request.
+    pub fn next(&mut self, size: PageSize) -> (KeyRange, u64) {
         let start = self.rest.start.clone();
         let end = window_end(&start, self.precision)
-            .filter(|_| self.remaining > WINDOW_KEYS_MAX)
+            .filter(|_| self.remaining > Some(size.window_keys()))
             .filter(|end| self.rest.end.as_ref().is_none_or(|last| end < last))
             .or_else(|| self.rest.end.clone());
-        (!self.is_done).then_some((KeyRange { start, end }, self.limit))
+        self.limit = self.limit.min(size.keys);
+        (KeyRange { start, end }, self.limit)
     }
 
     /// Takes the response for `window`: its page, and the number of keys in the whole window.
-    pub fn record(&mut self, window: KeyRange, page: &[KeyValue], count: u64) {
+    pub fn record(&mut self, window: KeyRange, page: &[KeyValue], count: u64, size: PageSize) {
         let read = page.len() as u64;
-        self.remaining = self.remaining.saturating_sub(read);
+        self.remaining = Some(self.remaining.unwrap_or(count).saturating_sub(read));
         // Continue in this window if it has more keys, or else after it. After the last window, the scan is over.
         match (page, window.end) {
             ([.., last], _) if count > read => self.rest.start = successor(&last.key),
             (_, Some(end)) if Some(&end) != self.rest.end.as_ref() => self.rest.start = end,
             _ => self.is_done = true,
         }
-        // Adapt the next window to the density of the keys, and the limit to the size of the
-        // values.
-        let (Some(first), Some(last)) = (page.first(), page.last()) else {
-            self.empty_windows += 1;
-            let bits = WIDEN_BITS + self.empty_windows.saturating_sub(EMPTY_WINDOWS_MAX).pow(2);
-            self.precision = self.precision.saturating_sub(bits);
-            return;
-        };
+        // Adapt the next window to the density of the keys, and the limit to the size of the values.
+        let (Some(first), Some(last)) = (page.first(), page.last()) else { return self.widen() };
+        if self.empty_windows >= GAP_WINDOWS {
+            self.spacing.record(&self.last_key, &first.key);
+        }
         self.empty_windows = 0;
-        if count > WINDOW_KEYS_MAX {
+        self.last_key = last.key.clone();
+        if count > size.window_keys() {
             self.precision = common_bits(&first.key, &last.key).max(self.precision + 1);
-        } else if count < LIMIT_MAX {
+        } else if count < size.keys {
             self.precision = self.precision.saturating_sub(1);
         }
         let bytes: usize = page.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-        let fitting = PAGE_BYTES * read / (bytes as u64).max(1);
-        self.limit = fitting.min(self.limit * 2).clamp(1, LIMIT_MAX);
+        let fitting = size.bytes * read / (bytes as u64).max(1);
+        self.limit = fitting.min(self.limit * 4).max(1);
+    }
+
+    fn widen(&mut self) {
+        self.empty_windows += 1;
+        let bits = WIDEN_BITS + self.empty_windows.saturating_sub(EMPTY_WINDOWS_MAX).pow(2);
+        self.precision = self.precision.saturating_sub(bits);
+        if self.empty_windows == GAP_WINDOWS {
+            self.precision = self.precision.min(self.spacing.precision().unwrap_or(usize::MAX));
+        }
     }
 
     /// Shrinks the page after a response was too large or too slow. Returns false if it cannot shrink.
@@ -89,25 +130,6 @@ impl Pager {
         self.limit = (self.limit / 8).max(1);
         can_shrink
     }
-}
-
-/// Adds `2^-precision` to `key`, and drops the less significant bytes. Returns `None` beyond the end of the key space.
-fn window_end(key: &[u8], precision: usize) -> Option<Bytes> {
-    let bit = precision.checked_sub(1)?;
-    let mut sum = key.to_vec();
-    sum.resize(bit / 8 + 1, 0);
-    let mut carry = 0x80 >> (bit % 8);
-    for byte in sum.iter_mut().rev() {
-        let (digit, has_overflowed) = byte.overflowing_add(carry);
-        (*byte, carry) = (digit, u8::from(has_overflowed));
-    }
-    (carry == 0).then(|| sum.into())
-}
-
-fn common_bits(a: &[u8], b: &[u8]) -> usize {
-    let bytes = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let bits = a.get(bytes).zip(b.get(bytes)).map_or(0, |(a, b)| (a ^ b).leading_zeros());
-    bytes * 8 + bits as usize
 }
 
 #[cfg(test)]
@@ -130,9 +152,10 @@ mod tests {
         let mut keys: Vec<Bytes> = keys.map(Bytes::from).collect();
         keys.sort();
         let all = Selection::Prefix(Bytes::new()).ranges().remove(0);
-        let (mut pager, mut cost) = (Pager::new(all, keys.len() as u64), Cost::default());
+        let (mut pager, mut cost) = (Pager::new(all), Cost::default());
         let mut read = Vec::new();
-        while let Some((window, limit)) = pager.next() {
+        while !pager.is_done() {
+            let (window, limit) = pager.next(PageSize::USUAL);
             let position = |bound: &Bytes| keys.partition_point(|key| key < bound);
             let end = window.end.as_ref().map_or(keys.len(), position);
             let inside = &keys[position(&window.start)..end];
@@ -145,7 +168,7 @@ mod tests {
             cost.requests += 1;
             cost.visited += inside.len();
             cost.page_bytes.push(page.len() * value.len());
-            pager.record(window, &page, inside.len() as u64);
+            pager.record(window, &page, inside.len() as u64, PageSize::USUAL);
             read.extend(page.into_iter().map(|kv| kv.key));
         }
         assert!(read == keys, "read {} of {} keys", read.len(), keys.len());
@@ -168,7 +191,7 @@ mod tests {
         ];
         for (index, layout) in layouts.into_iter().enumerate() {
             let Cost { requests, visited, .. } = scan((0..KEYS).map(layout), &Bytes::new());
-            assert!(visited < 20 * KEYS, "layout {index} visits {visited} entries");
+            assert!(visited < 12 * KEYS, "layout {index} visits {visited} entries");
             assert!(requests < KEYS / 50, "layout {index} needs {requests} requests");
         }
     }
@@ -176,6 +199,9 @@ mod tests {
     #[test]
     fn pages_of_large_values_are_short() {
         let cost = scan((0..100).map(|n| vec![1, n]), &vec![0; 1 << 20].into());
-        assert!(cost.page_bytes[1..].iter().all(|bytes| *bytes as u64 <= PAGE_BYTES), "{cost:?}");
+        assert!(
+            cost.page_bytes[1..].iter().all(|bytes| *bytes as u64 <= PageSize::USUAL.bytes),
+            "{cost:?}"
+        );
     }
 }

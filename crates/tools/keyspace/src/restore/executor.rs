@@ -5,25 +5,31 @@
 //! transaction was applied but its response was lost, its guards fail on the retry. Reading the keys then shows whether
 //! this restore or another client wrote them.
 //!
-//! A guard cannot distinguish a key that stayed absent from one that was created and deleted again. To detect that
-//! case, the executor reads the cluster's history before the first write, after every lost response, and at the end.
+//! Several batches are sent at once, unless Kubernetes needs their objects in order.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use prost::Message;
 use quorate_client::{Client, ClientError, Code, Config, EtcdError};
+use quorate_proto::etcdserverpb::TxnResponse;
 
+use super::deletions::Deletions;
 use super::frame::{Record, Status};
 use super::quota::check_room;
 use super::transaction::{failed_guards, guarded};
 use super::{Journal, LostClaim, SkipReason};
-use crate::{Change, ChangeKind, Entry, Error, LiveView, Progress, Result, Selection, Unit};
+use crate::{Entry, Error, LiveView, Progress, Result, Selection, Unit};
 
 /// The first batch fits etcd's default limits. A server with lower limits rejects it, and the next one is smaller.
 const BATCH_STEPS: usize = 128;
 const BATCH_BYTES: usize = 1 << 20;
+
+/// The most that is sent at once, after one sync of the journal.
+const WAVE_BATCHES: usize = 8;
+const WAVE_BYTES: usize = 2 << 20;
 
 /// The quota is checked again after this many bytes, because other clients write too.
 const QUOTA_CHECK_BYTES: usize = 16 << 20;
@@ -53,23 +59,25 @@ pub struct Outcome {
     pub lost_claims: Vec<LostClaim>,
 }
 
-/// Writes the steps that are not done yet.
+/// Writes the steps that are not done yet. `ranks` are by step. Only steps of one rank may overtake each other.
 pub(super) async fn write(
     journal: &mut Journal,
     client: &Client,
+    ranks: HashMap<usize, usize>,
     progress: &Progress,
 ) -> Result<Outcome> {
     // Only the server knows how large a request may be.
     let config = Config { send_limit_bytes: usize::MAX, ..client.config().clone() };
-    let mut executor = Executor::new(journal, Client::connect(config).await?)?;
+    let mut executor = Executor::new(journal, Client::connect(config).await?, ranks)?;
     let mut failures = 0;
     loop {
-        match executor.send_batch(progress).await {
+        match executor.send_wave(progress).await {
             Ok(true) => failures = 0,
             Ok(false) => return executor.finish(),
             Err(Error::Cluster(error)) if is_transient(&error) && failures < RETRIES_MAX => {
                 failures += 1;
                 executor.needs_history_check = true;
+                executor.deletions.disconnect();
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             // A second attempt could append the same bytes to a mirror again.
@@ -99,12 +107,20 @@ impl Journal {
     }
 
     pub(super) async fn pin_once(&self, client: &Client) -> Result<LiveView> {
-        let first = (self.len() > 0).then(|| self.record(0)).transpose()?;
-        let readable = Selection::Keys(first.map(|record| record.key).into_iter().collect());
+        let first = (self.len() > 0).then(|| self.key(0).clone());
+        let readable = Selection::Keys(first.into_iter().collect());
         let cluster = LiveView::pin(client, &readable).await?;
         self.check_cluster(&cluster)?;
-        Ok(cluster)
+        Ok(cluster.urgent())
     }
+}
+
+/// The steps of one transaction.
+#[derive(Default)]
+struct Batch {
+    steps: Vec<usize>,
+    records: Vec<Record>,
+    bytes: usize,
 }
 
 struct Executor<'a> {
@@ -114,62 +130,78 @@ struct Executor<'a> {
     first_unsettled: usize,
     /// The steps that an earlier transaction may have applied.
     maybe_applied: HashSet<usize>,
-    /// For each key to create, its step and a revision at which the key was absent.
-    absent: HashMap<Bytes, (usize, i64)>,
-    /// The history has been searched for deletions up to this revision.
-    checked_up_to: i64,
+    ranks: HashMap<usize, usize>,
+    deletions: Deletions,
     needs_history_check: bool,
     batch_steps: usize,
     batch_bytes: usize,
+    /// Grows while the batches succeed.
+    wave_batches: usize,
     /// The number of bytes that may still be sent before the quota is checked again.
     quota_credit: usize,
     outcome: Outcome,
 }
 
 impl<'a> Executor<'a> {
-    fn new(journal: &'a mut Journal, client: Client) -> Result<Self> {
+    fn new(journal: &'a mut Journal, client: Client, ranks: HashMap<usize, usize>) -> Result<Self> {
         let with_status = |journal: &Journal, status| {
             Vec::from_iter((0..journal.len()).filter(|index| journal.status(*index) == status))
         };
         // The operator may have raised the server's limit.
         journal.mark(&with_status(journal, Status::TooLarge), Status::Pending, 0)?;
-        let mut absent = HashMap::new();
-        for index in (0..journal.len()).filter(|index| is_unsettled(journal.status(*index))) {
-            if let Record { key, before: None, seen_at, .. } = journal.record(index)? {
-                absent.insert(Bytes::copy_from_slice(&key), (index, seen_at));
-            }
-        }
         Ok(Self {
             maybe_applied: with_status(journal, Status::InDoubt).into_iter().collect(),
-            checked_up_to: absent.values().map(|(_, seen_at)| *seen_at).min().unwrap_or(i64::MAX),
+            deletions: Deletions::new(journal),
             journal,
             client,
             first_unsettled: 0,
-            absent,
+            ranks,
             needs_history_check: true,
             batch_steps: BATCH_STEPS,
             batch_bytes: BATCH_BYTES,
+            wave_batches: 1,
             quota_credit: 0,
             outcome: Outcome::default(),
         })
     }
 
-    /// Sends one batch. Returns false when there is none left.
-    async fn send_batch(&mut self, progress: &Progress) -> Result<bool> {
+    /// Sends the next batches. Returns false when there is none left.
+    async fn send_wave(&mut self, progress: &Progress) -> Result<bool> {
         if self.needs_history_check {
             self.check_history().await?;
         }
-        let (steps, records) = self.next_batch()?;
+        self.deletions.poll()?;
+        self.mark_deleted()?;
+        let wave = self.next_wave()?;
         progress.report(Unit::Keys, self.first_unsettled as u64, self.journal.len() as u64);
-        if steps.is_empty() {
+        if wave.is_empty() {
             return self.check_history().await.map(|()| false);
         }
-        self.check_quota(&records).await?;
-        self.journal.mark(&steps, Status::InDoubt, 0)?;
+        self.check_quota(&wave).await?;
+        for batch in &wave {
+            self.journal.mark(&batch.steps, Status::InDoubt, 0)?;
+        }
         self.journal.sync()?;
-        let response = match self.client.kv().txn(guarded(&records)).await {
+        let kv = self.client.kv();
+        let responses = join_all(wave.iter().map(|batch| kv.txn(guarded(&batch.records)))).await;
+        let has_succeeded = responses.iter().all(|it| it.as_ref().is_ok_and(|it| it.succeeded));
+        self.wave_batches = if has_succeeded { WAVE_BATCHES.min(self.wave_batches * 2) } else { 1 };
+        // Every response is recorded, also after an error.
+        let mut outcome = Ok(());
+        for (batch, response) in wave.iter().zip(responses) {
+            outcome = outcome.and(self.record(batch, response).await);
+        }
+        outcome.map(|()| true)
+    }
+
+    async fn record(
+        &mut self,
+        Batch { steps, records, .. }: &Batch,
+        response: Result<TxnResponse, ClientError>,
+    ) -> Result<()> {
+        let response = match response {
             Ok(response) => response,
-            Err(error) => return self.on_error(error, &steps, &records).map(|()| true),
+            Err(error) => return self.on_error(error, steps, records),
         };
         let header = response.header.unwrap_or_default();
         if header.cluster_id != self.journal.cluster_id() {
@@ -179,10 +211,10 @@ impl<'a> Executor<'a> {
             });
         }
         if response.succeeded {
-            return self.journal.mark(&steps, Status::Written, header.revision).map(|()| true);
+            return self.journal.mark(steps, Status::Written, header.revision);
         }
-        self.mark_not_applied(&steps)?;
-        let failed = failed_guards(&records, &response);
+        self.mark_not_applied(steps)?;
+        let failed = failed_guards(records, &response);
         if failed.is_empty() {
             return Err(Error::Inconsistent(
                 "a transaction failed although all its keys are unchanged",
@@ -191,12 +223,12 @@ impl<'a> Executor<'a> {
         for position in failed {
             self.resolve_failed_guard(steps[position]).await?;
         }
-        Ok(true)
+        Ok(())
     }
 
-    async fn check_quota(&mut self, batch: &[Record]) -> Result<()> {
+    async fn check_quota(&mut self, wave: &[Batch]) -> Result<()> {
         let added = |record: &Record| Some(record.key.len() + record.after.as_ref()?.value.len());
-        let bytes: usize = batch.iter().filter_map(added).sum();
+        let bytes: usize = wave.iter().flat_map(|batch| &batch.records).filter_map(added).sum();
         if bytes > self.quota_credit {
             check_room(&self.client, bytes as u64).await?;
             self.quota_credit = QUOTA_CHECK_BYTES;
@@ -211,26 +243,48 @@ impl<'a> Executor<'a> {
         self.journal.mark(&Vec::from_iter(not_applied), Status::Pending, 0)
     }
 
-    fn next_batch(&mut self) -> Result<(Vec<usize>, Vec<Record>)> {
-        let journal = &*self.journal;
-        let unsettled = |from: usize| {
-            (from..journal.len()).filter(|index| is_unsettled(journal.status(*index)))
-        };
-        self.first_unsettled = unsettled(self.first_unsettled).next().unwrap_or(journal.len());
-        let (mut steps, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for index in unsettled(self.first_unsettled).take(self.batch_steps) {
-            let record = journal.record(index)?;
-            bytes += weight(&record);
-            if bytes > self.batch_bytes
-                && !steps.is_empty()
-                && journal.group_of(index).start == index
-            {
+    fn unsettled(&self, from: usize) -> impl Iterator<Item = usize> {
+        (from..self.journal.len()).filter(|step| self.journal.status(*step).is_unsettled())
+    }
+
+    fn next_wave(&mut self) -> Result<Vec<Batch>> {
+        let first = self.unsettled(self.first_unsettled).next();
+        self.first_unsettled = first.unwrap_or(self.journal.len());
+        let rank = self.ranks.get(&self.first_unsettled);
+        let mut wave: Vec<Batch> = Vec::new();
+        let mut from = self.first_unsettled;
+        let mut bytes = 0;
+        while wave.len() < self.wave_batches && bytes < WAVE_BYTES {
+            let batch = self.batch_from(from)?;
+            let Some(last) = batch.steps.last() else { break };
+            if batch.steps.iter().any(|step| self.ranks.get(step) != rank) {
+                // A batch with a later rank is sent alone.
+                if wave.is_empty() {
+                    wave.push(batch);
+                }
                 break;
             }
-            steps.push(index);
-            records.push(record);
+            from = last + 1;
+            bytes += batch.bytes;
+            wave.push(batch);
         }
-        Ok((steps, records))
+        Ok(wave)
+    }
+
+    fn batch_from(&self, from: usize) -> Result<Batch> {
+        let mut batch = Batch::default();
+        for step in self.unsettled(from).take(self.batch_steps) {
+            let record = self.journal.record(step)?;
+            let bytes = batch.bytes + weight(&record);
+            let starts_group = self.journal.group_of(step).start == step;
+            if bytes > self.batch_bytes && !batch.steps.is_empty() && starts_group {
+                break;
+            }
+            batch.steps.push(step);
+            batch.records.push(record);
+            batch.bytes = bytes;
+        }
+        Ok(batch)
     }
 
     /// Shrinks the batch or gives up on its only group of steps, if that is what the error calls for. Returns any other error.
@@ -270,7 +324,7 @@ impl<'a> Executor<'a> {
 
     /// Marks the step's group as written if our own earlier transaction changed its keys, and otherwise as a conflict.
     async fn resolve_failed_guard(&mut self, step: usize) -> Result<()> {
-        if !is_unsettled(self.journal.status(step)) {
+        if !self.journal.status(step).is_unsettled() {
             return Ok(());
         }
         let revision =
@@ -300,42 +354,25 @@ impl<'a> Executor<'a> {
     /// Confirms that this is the plan's cluster, and looks for deletions of the keys to create.
     async fn check_history(&mut self) -> Result<()> {
         let cluster = self.journal.pin_once(&self.client).await?;
-        let (absent, mut deletions) = (&self.absent, Vec::new());
-        let visit = |change: Change<'_>| {
-            if let Some((key, (step, seen_at))) = absent.get_key_value(change.key)
-                && change.kind == ChangeKind::Deleted
-                && change.revision > *seen_at
-            {
-                deletions.push((key.clone(), *step, change.revision));
-            }
-        };
-        let all = Selection::Prefix(Bytes::new());
-        let unchecked =
-            match cluster.changes(&all, self.checked_up_to, &Progress::default(), visit).await {
-                Ok(complete_after) if complete_after == self.checked_up_to => None,
-                Ok(_) | Err(Error::Compacted(_)) => {
-                    Some("the history since the plan has been compacted")
-                }
-                Err(Error::Cluster(error)) if error.etcd() == Some(EtcdError::PermissionDenied) => {
-                    Some("this user may not watch all keys")
-                }
-                Err(error) => return Err(error),
-            };
-        self.outcome.unchecked = self.outcome.unchecked.or(unchecked);
-        for (key, step, revision) in deletions {
-            if is_unsettled(self.journal.status(step)) {
+        Box::pin(self.deletions.catch_up(&cluster)).await?;
+        self.needs_history_check = false;
+        self.mark_deleted()
+    }
+
+    fn mark_deleted(&mut self) -> Result<()> {
+        for (step, revision) in self.deletions.take_found() {
+            if self.journal.status(step).is_unsettled() {
                 self.journal.mark(&[step], Status::Conflict, 0)?;
             } else if self.journal.written_at(step).is_some_and(|written| revision < written) {
-                self.outcome.recreated.push(key);
+                self.outcome.recreated.push(self.journal.key(step).clone());
             }
         }
-        (self.checked_up_to, self.needs_history_check) =
-            (self.checked_up_to.max(cluster.revision()), false);
         Ok(())
     }
 
     fn finish(mut self) -> Result<Outcome> {
         self.journal.sync()?;
+        self.outcome.unchecked = self.deletions.unchecked;
         // A renamed key counts once.
         for index in (0..self.journal.len()).step_by(self.journal.group_size()) {
             let reason = match self.journal.status(index) {
@@ -347,15 +384,10 @@ impl<'a> Executor<'a> {
                 Status::TooLarge => SkipReason::TooLarge,
                 Status::Conflict | Status::Pending | Status::InDoubt => SkipReason::Conflict,
             };
-            self.outcome.skipped.push((self.journal.record(index)?.key.to_vec().into(), reason));
+            self.outcome.skipped.push((self.journal.key(index).clone(), reason));
         }
         Ok(self.outcome)
     }
-}
-
-/// Whether the step has no final status yet.
-fn is_unsettled(status: Status) -> bool {
-    matches!(status, Status::Pending | Status::InDoubt)
 }
 
 /// The size of a step for batching. The request contains the key three times. The old value counts too, because the

@@ -82,6 +82,11 @@ pub(super) enum Status {
 }
 
 impl Status {
+    /// Whether the step has no final status yet.
+    pub fn is_unsettled(self) -> bool {
+        matches!(self, Self::Pending | Self::InDoubt)
+    }
+
     /// Whether a resume would attempt the step.
     pub fn is_remaining(self) -> bool {
         matches!(self, Self::Pending | Self::InDoubt | Self::TooLarge)
@@ -92,6 +97,11 @@ impl Record {
     /// The modification revision that guards the write. 0 stands for an absent key.
     pub fn guard(&self) -> i64 {
         self.before.as_ref().map_or(0, |kv| kv.mod_revision)
+    }
+
+    /// For a key to create, a revision at which it was absent.
+    pub fn absent_at(&self) -> Option<i64> {
+        self.before.is_none().then_some(self.seen_at)
     }
 
     /// Whether `current` is exactly the result of this step, with no other write to the key.

@@ -1,4 +1,4 @@
-//! The undo file: a restore's whole plan with its values, and how far it has been executed. Only offsets are kept in memory.
+//! The undo file: a restore's whole plan with its values, and how far it has been executed. Only keys and offsets are kept in memory.
 //!
 //! A step is the write of one key. The file has a record for each step, then a seal that shows the
 //! plan to be complete, then a mark for each change of a step's status. A step's guard is the
@@ -10,7 +10,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use futures::{StreamExt, stream};
+use bytes::Bytes;
 use quorate_files::OwnerOnly;
 use quorate_proto::mvccpb::KeyValue;
 
@@ -21,8 +21,8 @@ use super::frame::{
 use super::plan::Values;
 use crate::{Error, LiveView, Progress, Result, Unit};
 
-/// How many values are read from the cluster at a time.
-pub(super) const CONCURRENT_READS: usize = 16;
+/// The records of a new file are written in pieces of this size.
+const WRITE_BYTES: usize = 1 << 20;
 /// The most that one call appends to a [`Mirror`].
 const MIRROR_CHUNK_BYTES: u64 = 256 << 10;
 
@@ -51,10 +51,13 @@ pub struct Journal {
     mirror: Option<(Box<dyn Mirror>, u64)>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct StepState {
-    /// Where the step's record starts in the file.
-    offset: u64,
+    key: Bytes,
+    /// For a key to create, a revision at which it was absent.
+    absent_at: Option<i64>,
+    /// Where the step's record is in the file.
+    frame: Range<u64>,
     status: Status,
     /// The revision of the write. 0 unless the step is written.
     revision: i64,
@@ -77,22 +80,22 @@ impl Journal {
     async fn fill(&mut self, plan: &Plan, progress: &Progress) -> Result<()> {
         self.is_paired = plan.is_paired;
         self.append(if plan.is_paired { MAGIC_PAIRED } else { MAGIC })?;
-        let records = stream::iter(0..plan.steps.len()).map(|index| record_of(plan, index));
-        let (mut records, mut conflicts) = (records.buffered(CONCURRENT_READS), Vec::new());
-        while let Some(record) = records.next().await {
-            let (record, index) = (record?, self.steps.len());
-            let planned_guard =
-                plan.steps[index].current.as_ref().map_or(0, |entry| entry.mod_revision);
-            if record.guard() != planned_guard {
-                conflicts.push(index);
+        let mut frames = Vec::new();
+        for (index, step) in plan.steps.iter().enumerate() {
+            let record = record_of(plan, index).await?;
+            let absent_at = record.absent_at();
+            let start = self.length + frames.len() as u64;
+            frames.extend(Frame { record: Some(record), ..Frame::default() }.to_bytes());
+            self.add_step(step.key.clone(), absent_at, start..self.length + frames.len() as u64);
+            if frames.len() >= WRITE_BYTES {
+                self.append(&frames)?;
+                frames.clear();
+                progress.report(Unit::Keys, index as u64 + 1, plan.steps.len() as u64);
+                // Nothing here waits, so this could not be cancelled otherwise.
+                tokio::task::yield_now().await;
             }
-            self.add_step();
-            self.append(&Frame { record: Some(record), ..Frame::default() }.to_bytes())?;
-            progress.report(Unit::Keys, index as u64 + 1, plan.steps.len() as u64);
         }
-        // Mark conflicts before writing the seal. The record of a conflicting key holds its new revision, so an
-        // unmarked step would pass its guard and overwrite the other client's write.
-        self.mark(&conflicts, Status::Conflict, 0)?;
+        self.append(&frames)?;
         self.seal = Seal { cluster_id: plan.target.cluster_id(), revision: plan.target.revision() };
         self.append(&Frame { seal: Some(self.seal), ..Frame::default() }.to_bytes())?;
         self.sync()?;
@@ -105,9 +108,8 @@ impl Journal {
             .map_err(failed(&self.path))
     }
 
-    /// Adds the step whose record is the next frame.
-    fn add_step(&mut self) {
-        self.steps.push(StepState { offset: self.length, status: Status::Pending, revision: 0 });
+    fn add_step(&mut self, key: Bytes, absent_at: Option<i64>, frame: Range<u64>) {
+        self.steps.push(StepState { key, absent_at, frame, status: Status::Pending, revision: 0 });
     }
 
     pub fn open(path: &Path) -> Result<Self> {
@@ -142,8 +144,10 @@ impl Journal {
         self.is_paired = magic == MAGIC_PAIRED;
         self.length = MAGIC.len() as u64;
         while let Some((frame, length)) = Frame::read(&mut input, size - self.length)? {
-            if frame.record.is_some() {
-                self.add_step();
+            if let Some(record) = &frame.record {
+                // A slice would keep the whole record in memory, including its values.
+                let key = Bytes::copy_from_slice(&record.key);
+                self.add_step(key, record.absent_at(), self.length..self.length + length);
             }
             self.seal = frame.seal.unwrap_or(self.seal);
             self.is_undone |= frame.undone;
@@ -235,6 +239,15 @@ impl Journal {
         self.steps.len()
     }
 
+    pub(super) fn key(&self, index: usize) -> &Bytes {
+        &self.steps[index].key
+    }
+
+    /// The steps that create a key, each with a revision at which the key was absent.
+    pub(super) fn creations(&self) -> impl Iterator<Item = (usize, i64)> {
+        self.steps.iter().enumerate().filter_map(|(index, step)| Some((index, step.absent_at?)))
+    }
+
     pub(super) fn status(&self, index: usize) -> Status {
         self.steps[index].status
     }
@@ -245,9 +258,10 @@ impl Journal {
 
     pub(super) fn record(&self, index: usize) -> Result<Record> {
         let read = || {
-            let (mut file, offset) = (&self.file, self.steps[index].offset);
-            file.seek(SeekFrom::Start(offset))?;
-            let frame = Frame::read(&mut file, self.length - offset)?;
+            let Range { start, end } = self.steps[index].frame;
+            let mut bytes = vec![0; (end - start) as usize];
+            quorate_files::read_exact_at(&self.file, &mut bytes, start)?;
+            let frame = Frame::read(&mut &bytes[..], end - start)?;
             frame.and_then(|(frame, _)| frame.record).ok_or_else(|| invalid("it is damaged"))
         };
         read().map_err(failed(&self.path))
@@ -297,21 +311,13 @@ impl Journal {
     }
 }
 
-/// Reads the values of a step. The old value is read as it is now, because the plan's revision may have been compacted
-/// while the operator was deciding.
 async fn record_of(plan: &Plan, index: usize) -> Result<Record> {
     let step = &plan.steps[index];
-    let before = match step.current {
-        Some(_) => plan.target.client.kv().get(step.key.clone()).await?.kvs.pop(),
-        None => None,
-    };
-    let (value, deleted_at) = match (&plan.values, &step.wanted) {
-        (_, None) => (None, None),
-        (Values::View(view), Some(wanted)) => (Some(view.value(wanted).await?), None),
-        (Values::Journal(journal, indexes), Some(_)) => {
-            let value = journal.record(indexes[index])?.before.map(|kv| kv.value);
-            (value, journal.written_at(indexes[index]))
-        }
+    let before = plan.old_pair(index)?;
+    let value = plan.new_value(index).await?;
+    let deleted_at = match (&plan.values, &step.wanted) {
+        (Values::Journal(journal, indexes), Some(_)) => journal.written_at(indexes[index]),
+        _ => None,
     };
     let lease = step.wanted.as_ref().map_or(0, |wanted| wanted.lease);
     let mod_revision = step.wanted.as_ref().map_or(0, |wanted| wanted.mod_revision);

@@ -1,6 +1,7 @@
 //! Writes keys from a view into a live cluster, in four steps:
 //!
-//! 1. [`Plan::new`] compares the view with the cluster at one revision. It changes nothing.
+//! 1. [`Plan::new`] compares the view with the cluster at one revision. It changes nothing, and keeps the values
+//!    that it has read from the cluster.
 //! 2. [`Plan::review`] finds what would make the restore unsafe, and orders its writes.
 //! 3. [`Journal::create`] saves the plan with the old and new values, and syncs it. This is the undo file.
 //! 4. [`execute`] applies the journal, and checks that no other client deletes the keys again.
@@ -9,6 +10,7 @@
 //! To resume, execute the journal again. To undo, [`Plan::undo`] turns the journal into a new plan.
 //! [`Plan::transfer`] plans to delete, copy or rename live keys instead.
 
+mod deletions;
 mod executor;
 mod frame;
 mod journal;
@@ -18,6 +20,7 @@ mod plan;
 mod quota;
 mod review;
 mod run;
+mod states;
 mod transaction;
 mod transfer;
 mod undo;

@@ -1,15 +1,19 @@
 //! Decides which keys a restore creates, overwrites, deletes and skips.
 
 use std::collections::HashMap;
+use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Client;
+use quorate_proto::mvccpb::KeyValue;
 use serde::Serialize;
 
 use super::Journal;
 use super::quota::check_room;
+use super::states::{Reading, States};
 use crate::diff::{Difference, compare};
-use crate::{Entry, LiveView, Progress, Result, Selection, View};
+use crate::stash::Stash;
+use crate::{Entry, Error, LiveView, Progress, Result, Selection, View};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
@@ -48,6 +52,8 @@ pub struct Plan {
     /// The names that a rename, or its undo, is meant to free.
     pub(super) old_names: Option<Selection>,
     pub(super) values: Values,
+    /// Every value that a step replaces, and every one that it takes from a live cluster.
+    pub(super) stash: Stash,
     /// Whether the values are known to come from the target cluster.
     pub(super) is_same_cluster: bool,
 }
@@ -131,28 +137,28 @@ impl Step {
 }
 
 impl Plan {
-    /// Plans to make the selected keys of the cluster equal to those of `source`, as far as `options` allow.
+    /// Plans to make the selected keys of the cluster equal to those of `source`, as far as `options` allow. Many values go
+    /// into a temporary file in `scratch`.
     pub async fn new(
         source: &View,
         client: &Client,
         selection: &Selection,
         options: Options,
+        scratch: &Path,
         progress: &Progress,
     ) -> Result<Self> {
-        let wanted = source.entries(selection, progress).await?;
-        // A key file says nothing about other keys, so an import need not read them.
-        let listed = (source.is_key_file() && !options.delete_extra)
-            .then(|| Selection::Keys(wanted.iter().map(|entry| entry.key.clone()).collect()));
-        let selection = listed.as_ref().unwrap_or(selection);
-        let target = LiveView::pin(client, selection).await?;
-        let current = target.entries(selection, progress).await?;
+        let reading = Reading { client, selection, options, stash: Stash::new(scratch), progress };
+        let States { wanted, current, target, stash } = match source {
+            View::File(file) => Box::pin(reading.of_file(file)).await?,
+            View::Live(live) => Box::pin(reading.of_history(live)).await?,
+        };
         let is_same_cluster = options.source_cluster == Some(target.cluster_id());
         // A deletion's file does not name its cluster, and exists to be restored into it.
         let has_own_leases =
             is_same_cluster || source.key_file().is_some_and(|file| file.is_saved_deletion);
         let lacks_values = source.key_file().is_some_and(|file| file.lacks_values);
         let mut leases = Leases::new(client);
-        let mut plan = Self::empty(target, Values::View(Box::new(source.clone())));
+        let mut plan = Self::empty(target, Values::View(Box::new(source.clone())), stash);
         plan.is_same_cluster = is_same_cluster;
         for Difference { key, old: mut wanted, new: current } in compare(wanted, current) {
             let current_lease = current.as_ref().map_or(0, |entry| entry.lease);
@@ -194,7 +200,26 @@ impl Plan {
         written.map(|entry| entry.key.len() as u64 + entry.size).sum()
     }
 
-    pub(super) fn empty(target: LiveView, values: Values) -> Self {
+    /// The value that a step writes. `None` for a deletion.
+    pub(super) async fn new_value(&self, index: usize) -> Result<Option<Bytes>> {
+        let Some(wanted) = &self.steps[index].wanted else { return Ok(None) };
+        match (self.stash.value(wanted)?, &self.values) {
+            (Some(value), _) => Ok(Some(value)),
+            (None, Values::View(view)) => Box::pin(view.value(wanted)).await.map(Some),
+            (None, Values::Journal(journal, indexes)) => {
+                Ok(journal.record(indexes[index])?.before.map(|kv| kv.value))
+            }
+        }
+    }
+
+    /// The key as the plan saw it.
+    pub(super) fn old_pair(&self, index: usize) -> Result<Option<KeyValue>> {
+        let Some(entry) = &self.steps[index].current else { return Ok(None) };
+        let value = self.stash.value(entry)?;
+        Ok(Some(entry.with_value(value.ok_or(Error::Inconsistent("an old value was not kept"))?)))
+    }
+
+    pub(super) fn empty(target: LiveView, values: Values, stash: Stash) -> Self {
         Self {
             target,
             steps: Vec::new(),
@@ -203,6 +228,7 @@ impl Plan {
             is_paired: false,
             old_names: None,
             values,
+            stash,
             is_same_cluster: true,
         }
     }

@@ -116,7 +116,7 @@ impl Plan {
             Box::pin(review.check(&registry, foreign_source, safeguards)).await?;
             ranks.extend(collector::ranks(&registry));
         }
-        if !self.is_paired {
+        if !self.is_paired && (!ranks.is_empty() || !obsolete.is_empty()) {
             self.arrange(&ranks, &obsolete);
         }
         Ok(review)

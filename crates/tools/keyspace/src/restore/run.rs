@@ -12,14 +12,16 @@ use futures::{StreamExt, stream};
 use quorate_client::Client;
 
 use super::executor::write;
-use super::journal::CONCURRENT_READS;
-use super::kubernetes::{Item, Registry, Writes, addresses, volumes};
+use super::kubernetes::{Item, Registry, Writes, addresses, collector, volumes};
 use super::{Finding, Journal, LostClaim, Outcome, Review, Safeguards};
 use crate::{Error, Progress, Result};
 
 /// How long to wait before checking restored Kubernetes objects. The garbage collector reacts
 /// within a second or two, and the namespace controller after five.
 const KUBERNETES_WAIT: Duration = Duration::from_secs(15);
+
+/// How many restored keys are checked at a time.
+const CONCURRENT_READS: usize = 16;
 
 /// Executes the steps that are not done yet. After an error, calling this again resumes.
 ///
@@ -44,7 +46,8 @@ pub async fn execute(
             return Err(Error::Unsafe(finding));
         }
     }
-    let mut outcome = Box::pin(write(journal, client, &progress)).await?;
+    let ranks = registries.iter().flat_map(collector::ranks).collect();
+    let mut outcome = Box::pin(write(journal, client, ranks, &progress)).await?;
     drop(progress);
     for registry in &mut registries {
         registry.items.retain(|item| journal.written_at(item.step).is_some());

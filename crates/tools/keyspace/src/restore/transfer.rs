@@ -4,16 +4,17 @@
 //! always in one transaction, so each value is under exactly one of its two names at every revision.
 
 use std::collections::HashSet;
+use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Client;
 use quorate_kubernetes::{Encrypted, Object};
-use quorate_proto::mvccpb::KeyValue;
 
 use super::kubernetes::root_in_use;
 use super::plan::Values;
 use super::quota::check_room;
 use super::{Plan, SkipReason, Step};
+use crate::stash::Stash;
 use crate::{Entry, Error, LiveView, Progress, Result, Selection, View};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,18 +43,21 @@ impl Plan {
         transfer: &Transfer,
         client: &Client,
         selection: &Selection,
+        scratch: &Path,
         progress: &Progress,
     ) -> Result<Self> {
         let live = LiveView::pin(client, selection).await?;
-        let mut plan = Self::empty(live.clone(), Values::View(Box::new(View::Live(live.clone()))));
+        let values = Values::View(Box::new(View::Live(live.clone())));
+        let mut plan = Self::empty(live.clone(), values, Stash::new(scratch));
         let (Transfer::Copy(names) | Transfer::Rename(names)) = transfer else {
-            let entries = live.entries(selection, progress).await?;
+            let entries =
+                live.entries_keeping(selection, &mut plan.stash, progress, |_, _| true).await?;
             plan.steps = entries.into_iter().map(deletion).collect();
             return Ok(plan);
         };
         plan.is_paired = matches!(transfer, Transfer::Rename(_));
         plan.old_names = plan.is_paired.then(|| selection.clone());
-        let sources = sources(&live, selection, names, progress).await?;
+        let sources = sources(&live, selection, names, &mut plan.stash, progress).await?;
         let new_keys = Selection::Keys(sources.iter().map(|(_, key)| key.clone()).collect());
         let existing = live.entries(&new_keys, progress).await?;
         for (source, key) in sources {
@@ -64,7 +68,6 @@ impl Plan {
                 Ok(_) => plan.skipped.push((source.key, SkipReason::NameTaken)),
                 Err(_) => {
                     plan.steps.extend(plan.is_paired.then(|| deletion(source.clone())));
-                    // The entry keeps the old key, under which its value is read.
                     plan.steps.push(Step { key, current: None, wanted: Some(source) });
                 }
             }
@@ -109,20 +112,22 @@ async fn sources(
     live: &LiveView,
     selection: &Selection,
     names: &NewPrefix,
+    stash: &mut Stash,
     progress: &Progress,
 ) -> Result<Vec<(Entry, Bytes)>> {
-    let mut sources = Vec::new();
     let mut object = None;
-    let visit = |kv: &KeyValue| {
-        if object.is_none() && is_kubernetes(&kv.value) {
-            object = Some(Bytes::copy_from_slice(&kv.key));
+    let keeps = |entry: &Entry, value: &[u8]| {
+        if object.is_none() && is_kubernetes(value) {
+            object = Some(entry.key.clone());
         }
-        sources.extend(names.apply(&kv.key).map(|key| (Entry::of(kv), key)));
+        object.is_none()
     };
-    live.scan(selection, progress, visit).await?;
+    let entries = live.entries_keeping(selection, stash, progress, keeps).await?;
     if let Some(key) = object {
         return Err(Error::KubernetesKey(key));
     }
+    let renamed = |entry: Entry| names.apply(&entry.key).map(|key| (entry, key));
+    let sources = Vec::from_iter(entries.into_iter().filter_map(renamed));
     for (_, key) in sources.first().into_iter().chain(sources.last()) {
         if root_in_use(&String::from_utf8_lossy(key), live).await?.is_some() {
             return Err(Error::KubernetesKey(key.clone()));

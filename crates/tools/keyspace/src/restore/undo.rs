@@ -4,6 +4,7 @@
 //! Another client may have deleted them on purpose, and nothing would show it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Client;
@@ -12,6 +13,7 @@ use super::frame::{Record, Status};
 use super::plan::{Leases, Values};
 use super::quota::check_room;
 use super::{Journal, Plan, SkipReason, Step};
+use crate::stash::Stash;
 use crate::{Entry, Error, LiveView, Namespace, Progress, Result, Selection};
 
 /// Whether the step writes a Namespace object. Both protobuf and encrypted values start with `k8s`.
@@ -30,9 +32,7 @@ impl Journal {
         let record = self.record(last).ok().filter(creates_namespace)?;
         let (prefix, name) = std::str::from_utf8(&record.key).ok()?.rsplit_once("/namespaces/")?;
         let namespace = Namespace::new(prefix, name);
-        let is_inside = |index: usize| {
-            self.record(index).is_ok_and(|record| namespace.split(&record.key).is_some())
-        };
+        let is_inside = |index: usize| namespace.split(self.key(index)).is_some();
         let is_created = record.before.is_none() && matches!(self.status(last), Status::Written);
         (is_created && (0..last).all(is_inside)).then(|| name.to_owned())
     }
@@ -40,23 +40,28 @@ impl Journal {
 
 impl Plan {
     /// Plans the writes that revert the restore saved in `journal`, its undo file.
-    pub async fn undo(journal: Journal, client: &Client, progress: &Progress) -> Result<Self> {
+    pub async fn undo(
+        journal: Journal,
+        client: &Client,
+        scratch: &Path,
+        progress: &Progress,
+    ) -> Result<Self> {
         let is_sent =
             |index: &usize| matches!(journal.status(*index), Status::Written | Status::InDoubt);
         let sent: Vec<usize> = (0..journal.len()).filter(is_sent).collect();
-        // Copy the key, because a slice would keep the whole record in memory, including its values.
-        let keys = sent.iter().map(|index| Ok(journal.record(*index)?.key.to_vec().into()));
-        let selection = Selection::Keys(keys.collect::<Result<BTreeSet<_>>>()?);
+        let selection =
+            Selection::Keys(sent.iter().map(|index| journal.key(*index).clone()).collect());
         let target = LiveView::pin(client, &selection).await?;
         journal.check_cluster(&target)?;
-        let entries = target.entries(&selection, progress).await?;
+        let mut stash = Stash::new(scratch);
+        let entries = target.entries_keeping(&selection, &mut stash, progress, |_, _| true).await?;
         let (mut steps, mut indexes, mut skipped, mut unchanged) = (vec![], vec![], vec![], 0);
         let mut leases = Leases::new(client);
         let mut created = BTreeSet::new();
         for index in sent {
             let record = journal.record(index)?;
             if journal.is_rename() && record.before.is_none() {
-                created.insert(Bytes::copy_from_slice(&record.key));
+                created.insert(journal.key(index).clone());
             }
             let position = entries.binary_search_by(|entry| entry.key.cmp(&record.key));
             let current = position.ok().map(|position| entries[position].clone());
@@ -67,7 +72,7 @@ impl Plan {
                     .zip(journal.written_at(index))
                     .is_none_or(|(entry, at)| entry.mod_revision == at);
             let (key, lease) =
-                (record.key.to_vec().into(), wanted.as_ref().map_or(0, |entry| entry.lease));
+                (journal.key(index).clone(), wanted.as_ref().map_or(0, |entry| entry.lease));
             match (&wanted, &current) {
                 (None, None) => unchanged += 1,
                 (Some(wanted), Some(current)) if wanted.has_same_content(current) => unchanged += 1,
@@ -86,7 +91,8 @@ impl Plan {
         }
         let is_paired = journal.is_rename();
         let values = Values::Journal(journal, indexes);
-        let mut plan = Self { steps, skipped, unchanged, is_paired, ..Self::empty(target, values) };
+        let mut plan =
+            Self { steps, skipped, unchanged, is_paired, ..Self::empty(target, values, stash) };
         plan.old_names = is_paired.then_some(Selection::Keys(created));
         plan.skip_incomplete_pairs();
         check_room(client, plan.added_bytes()).await?;
@@ -122,12 +128,8 @@ impl Journal {
     /// created and deleted them meanwhile. Fails if the journal cannot be resumed in this cluster.
     pub(super) async fn unverifiable_creations(&self, client: &Client) -> Result<Vec<Bytes>> {
         self.check_not_undone()?;
-        let mut creations: Vec<(Bytes, i64)> = Vec::new();
-        for index in (0..self.len()).filter(|index| self.status(*index).is_remaining()) {
-            if let Record { key, before: None, seen_at, .. } = self.record(index)? {
-                creations.push((key.to_vec().into(), seen_at));
-            }
-        }
+        let creations = self.creations().filter(|(step, _)| self.status(*step).is_remaining());
+        let creations = Vec::from_iter(creations.map(|(step, at)| (self.key(step).clone(), at)));
         let Some((first, _)) = creations.first() else { return Ok(Vec::new()) };
         let cluster = LiveView::pin(client, &Selection::key(first.clone())).await?;
         self.check_cluster(&cluster)?;

@@ -8,7 +8,6 @@ use quorate_kubernetes::{Encrypted, EncryptionConfig, Object, Resource};
 
 use super::addresses::Address;
 use super::volumes::Binding;
-use crate::restore::plan::Values;
 use crate::restore::{Journal, Plan};
 use crate::{Error, LiveView, Namespace, Result};
 
@@ -20,12 +19,12 @@ pub enum Writes<'a> {
 }
 
 impl Writes<'_> {
-    fn keys(self) -> Result<Vec<Bytes>> {
+    fn keys(self) -> Vec<Bytes> {
         match self {
-            Self::Planned(plan) => Ok(plan.steps.iter().map(|step| step.key.clone()).collect()),
-            Self::Saved(journal) => (0..journal.len())
-                .map(|step| Ok(journal.record(step)?.key.to_vec().into()))
-                .collect(),
+            Self::Planned(plan) => plan.steps.iter().map(|step| step.key.clone()).collect(),
+            Self::Saved(journal) => {
+                (0..journal.len()).map(|step| journal.key(step).clone()).collect()
+            }
         }
     }
 
@@ -40,12 +39,7 @@ impl Writes<'_> {
         let (value, is_created, source_revision) = match self {
             Self::Planned(plan) => {
                 let Some(wanted) = &plan.steps[step].wanted else { return Ok(None) };
-                let value = match &plan.values {
-                    Values::View(view) => Some(view.value(wanted).await?),
-                    Values::Journal(journal, indexes) => {
-                        journal.record(indexes[step])?.before.map(|kv| kv.value)
-                    }
-                };
+                let value = plan.new_value(step).await?;
                 (value, plan.steps[step].current.is_none(), Some(wanted.mod_revision))
             }
             Self::Saved(journal) => {
@@ -157,7 +151,7 @@ impl Registry {
         live: &LiveView,
         encryption: &EncryptionConfig,
     ) -> Result<Vec<Self>> {
-        let keys = writes.keys()?;
+        let keys = writes.keys();
         let mut found = Vec::new();
         for (root, has_control_plane) in roots(writes, &keys, live, encryption).await? {
             let layout = Namespace::new(&root, "");
@@ -169,7 +163,7 @@ impl Registry {
                     items.extend(writes.item(step, key, &layout, encryption).await?);
                 }
             }
-            let live = live.clone();
+            let live = live.urgent();
             let encryption = encryption.clone();
             found.push(Self { layout, has_control_plane, items, keys: inside, live, encryption });
         }
