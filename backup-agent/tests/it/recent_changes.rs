@@ -3,7 +3,7 @@
 use testbed::{Dialogue, MENU, converse};
 
 use crate::support::{
-    Agent, QUORATE, Running, Stage, compact_all, delete_prefix, get_all, pairs, put,
+    Agent, QUORATE, Running, Stage, compact_all, delete_prefix, get_all, pairs, put, put_many,
 };
 
 impl Stage {
@@ -68,6 +68,41 @@ async fn the_deltas_and_the_history_complete_each_other() {
     let older = stage.choose(&stage.agent, &[(MENU, "deleted  /app/old/")]);
     assert!(older.screen.contains("of timeline") && !older.screen.contains("undo? revision"));
     assert_eq!(stage.app_keys().await, "/app/late=2 /app/old/x=1 /app/old/y=1");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_newest_changes_are_listed_before_a_large_backup_is_read() {
+    let stage = Stage::start("3.7.4", 1).await;
+    put_many(&stage.client, "/large", 10, 1_000_000).await;
+    stage.assign("/app/a=1 /app/old/x=1 /app/old/y=1 /app/new/x=1 /app/new/y=1").await;
+    let mut recorder = Running::recorder(&stage.agent, "1s");
+    stage.store.wait_for_backups(1).await;
+    delete_prefix(&stage.client, "/app/old/").await;
+    for _ in 0..10 {
+        stage.store.wait_recorded(put(&stage.client, "/other", "x").await).await;
+    }
+    stage.assign("/app/a=2").await;
+    delete_prefix(&stage.client, "/app/new/").await;
+    stage.store.wait_recorded(get_all(&stage.client).await.1).await;
+    recorder.terminate();
+    delete_prefix(&stage.client, "/large").await;
+    stage.forget_history().await;
+
+    let first = stage.store.run(&["history", "/app/", "--limit", "2"]).await.ok().stdout;
+    assert!(first.contains("Older changes were not read"), "{first}");
+    let text = stage.store.run(&["history", "/app/"]).await.ok().stdout;
+    let whole = stage.store.run(&["history", "/app/", "--output", "json"]).await.ok().json();
+    let events = whole["events"].as_array().expect("events").iter().rev();
+    let expected = Vec::from_iter(events.map(|event| event["undo"].as_str().expect("a command")));
+    let printed = text.lines().filter_map(|line| line.strip_prefix("    undo: "));
+    assert_eq!(expected.len(), 8);
+    assert_eq!(Vec::from_iter(printed), expected);
+
+    stage.choose(&stage.agent, &[]);
+    assert_eq!(stage.app_keys().await, "/app/a=2 /app/new/x=1 /app/new/y=1");
+    stage.choose(&stage.agent, &[(MENU, "Show older changes"), (MENU, "deleted  /app/old/")]);
+    assert!(stage.app_keys().await.ends_with("/app/old/x=1 /app/old/y=1"));
 }
 
 #[tokio::test]

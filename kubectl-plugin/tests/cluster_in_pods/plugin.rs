@@ -266,7 +266,7 @@ fn backups(mut release: Release<'_>) -> Result<()> {
     expect(laptop, "kubectl quorate backup drill", 0, "passed")?;
     expect(laptop, "kubectl quorate del /a", 0, "")?;
     let history = expect(laptop, "kubectl quorate history /a --live", 0, "deleted")?;
-    let undo = history.lines().filter_map(|line| line.trim().strip_prefix("undo: ")).next_back();
+    let undo = history.lines().find_map(|line| line.trim().strip_prefix("undo: "));
     expect(laptop, &format!("{} --yes", undo.context("no command")?), 0, "Wrote 1 key")?;
     release.roll_out(json!({"backup": {"store": "s3://no-such-bucket"}}))?;
     let fix = "kubectl quorate -n backups sts/db backup status";

@@ -1,7 +1,8 @@
 //! `history`: when keys were created, changed and deleted, and the command that undoes each change.
 //!
 //! In a store, the history comes in restore windows. A window is a backup and the deltas that follow it without a missing
-//! revision. The command reads the newest window first, and then works backwards.
+//! revision. The command reads the newest window first, and then works backwards. The text lists the newest changes
+//! first, and prints them before the older ones are read.
 
 use std::ops::RangeInclusive;
 
@@ -10,14 +11,14 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_advice::text::printable;
 use quorate_advice::{Call, Flag, Place};
 use quorate_backup::error::{BackupError, Result};
-use quorate_context::Context;
+use quorate_context::{Context, Ui};
 use quorate_keyspace::history::{Event, Newest};
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 use serde_json::{Value, json};
 
 use super::argument::KeyArgument;
 use super::display::with_key;
-use super::namespace::deletion_ranges;
+use super::namespace::{deletion_ranges, starts_intact};
 use super::source::{Query, Source, SourceFlags};
 use super::undo::{Undo, absolute};
 use crate::cli::print;
@@ -56,6 +57,10 @@ struct Listing {
     events: Vec<(Event, String)>,
     /// The number of older events that `--limit` leaves out.
     omitted: u64,
+    /// It ends with a preview, so the older events have not been counted.
+    is_preview: bool,
+    /// How many of the newest events have been printed.
+    n_printed: usize,
     /// The list covers only the revisions after this one.
     starts_after: i64,
     /// The first and last revision of each gap between two windows, newest first.
@@ -73,12 +78,27 @@ impl Listing {
         self.starts_after = starts_after;
     }
 
-    /// Prepends the newest events of `older` that still fit within `limit`.
+    /// Prepends the newest events of `older` that still fit within `limit`, and that no preview has listed.
     fn prepend_events(&mut self, older: &Newest, limit: usize, undo: impl Fn(&Event) -> String) {
-        let n_excess = (older.events().len() + self.events.len()).saturating_sub(limit);
+        let is_new = |event: &&Event| !self.is_preview || event.last_revision <= self.starts_after;
+        let new = Vec::from_iter(older.events().filter(is_new));
+        let n_excess = (new.len() + self.events.len()).saturating_sub(limit);
         self.omitted += older.omitted() + n_excess as u64;
-        let kept = older.events().skip(n_excess);
+        let kept = new.into_iter().skip(n_excess);
         self.events.splice(..0, kept.map(|event| (event.clone(), undo(event))));
+    }
+
+    fn print_new(&mut self, ui: &Ui, namespace: Option<&Namespace>) {
+        let new = &self.events[..self.events.len() - self.n_printed];
+        if self.n_printed == 0 && !new.is_empty() {
+            ui.print(format!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE"));
+        }
+        // All events of a namespace's deletion have the same command.
+        for events in new.chunk_by(|a, b| a.1 == b.1).rev() {
+            events.iter().rev().for_each(|(event, _)| ui.print(event_line(event, namespace)));
+            ui.print(format!("    undo: {}", events[0].1));
+        }
+        self.n_printed = self.events.len();
     }
 }
 
@@ -112,13 +132,6 @@ impl HistoryCommand {
         }
         if listing.events.is_empty() {
             ui.print("No changes were found.");
-        } else {
-            ui.print(format!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE"));
-        }
-        // All events of a namespace's deletion have the same command.
-        for events in listing.events.chunk_by(|a, b| a.1 == b.1) {
-            events.iter().for_each(|(event, _)| ui.print(event_line(event, namespace.as_ref())));
-            ui.print(format!("    undo: {}", events[0].1));
         }
         ui.print(format!("\n{}", notes.join("\n")));
         Ok(())
@@ -143,11 +156,11 @@ impl HistoryCommand {
             since: self.since,
             limit: self.limit,
             groups_revisions: !self.by_revision,
+            stage: None,
         };
-        let mut newest = self.source_flags.open_history(point, query, context).await?;
         let mut listing = Listing::default();
-        self.prepend_window(&newest, &mut listing, &context.place).await?;
-        let mut earlier = newest.earlier.clone().zip(newest.base);
+        let mut newest = self.read_newest(query, &mut listing, context).await?;
+        let mut earlier = newest.earlier.clone().zip(newest.base).filter(|_| !listing.is_preview);
         while let Some((point, (_, read_since))) = earlier {
             let older = match self.source_flags.open_history(&point, query, context).await {
                 Ok(older) => older,
@@ -155,7 +168,7 @@ impl HistoryCommand {
                 Err(_) if listing.events.len() >= self.limit => break,
                 Err(error) => return Err(unread_before(read_since, error)),
             };
-            self.prepend_window(&older, &mut listing, &context.place).await?;
+            self.prepend_window(&older, &mut listing, context).await?;
             earlier = older.earlier.zip(older.base);
         }
         match newest.shortfall.take() {
@@ -164,18 +177,45 @@ impl HistoryCommand {
         }
     }
 
+    /// Reads the newest window in stages, until it is complete or the list is full. JSON appears only at the end, and
+    /// counts all events.
+    async fn read_newest(
+        &self,
+        query: Query<'_>,
+        listing: &mut Listing,
+        context: &Context,
+    ) -> Result<Source> {
+        let mut stage = (!context.ui.is_json()).then_some(0);
+        loop {
+            let query = Query { stage, ..query };
+            let source =
+                self.source_flags.open_history(&self.source_flags.point, query, context).await?;
+            let is_usable = match query.namespace {
+                Some(namespace) => starts_intact(&source, namespace).await?,
+                None => true,
+            };
+            if is_usable {
+                self.prepend_window(&source, listing, context).await?;
+                if !listing.is_preview || listing.events.len() >= self.limit {
+                    return Ok(source);
+                }
+            }
+            stage = stage.map(|stage| stage + 1);
+        }
+    }
+
     /// Adds the changes in `source`, which precede those that are already listed.
     async fn prepend_window(
         &self,
         source: &Source,
         listing: &mut Listing,
-        place: &Place,
+        context: &Context,
     ) -> Result<()> {
+        let Context { ui, place, .. } = context;
         let history = &source.history;
-        listing.extend_range(history.complete_after, source.view.revision());
-
+        let namespace = self.keys.namespace.namespace();
         let mut namespace_deletions = Vec::new();
-        if let Some(namespace) = &self.keys.namespace.namespace() {
+        if let Some(namespace) = &namespace {
             namespace_deletions =
                 deletion_ranges(&source.view, namespace, source.encryption.clone()).await?;
             let exists = !source.entries(&Selection::key(namespace.key())).await?.is_empty();
@@ -189,6 +229,11 @@ impl HistoryCommand {
         let undo = |event: &Event| self.undo_command(event, &namespace_deletions, source, place);
         let events = if self.deletions { &history.deletions } else { &history.all };
         listing.prepend_events(events, self.limit, undo);
+        listing.extend_range(history.complete_after, source.view.revision());
+        listing.is_preview = source.unread_until.is_some();
+        if !ui.is_json() {
+            listing.print_new(ui, namespace.as_ref());
+        }
         Ok(())
     }
 
@@ -219,7 +264,7 @@ impl HistoryCommand {
             if self.source_flags.point.live {
                 return Some("The namespace exists now.".to_owned());
             }
-            let text = "The namespace exists at the end of this list. If it was deleted later, try --live first. To restore its last listed state";
+            let text = "The namespace exists in the newest state that was read. If it was deleted later, try --live first. To restore that state";
             (source.view.revision() + 1, text.to_owned())
         } else {
             let revision = *last_deletion?.start();
@@ -299,11 +344,13 @@ fn event_json(event: &Event, undo: String) -> Value {
 /// Which revisions the list does not cover, and how to see them.
 fn notes(listing: &Listing, source: &Source) -> Vec<String> {
     let mut notes = Vec::from_iter(listing.namespace_note.clone());
-    if let omitted @ 1.. = listing.omitted {
+    if listing.is_preview {
+        notes.push("Older changes were not read. Raise --limit to see them.".to_owned());
+    } else if let omitted @ 1.. = listing.omitted {
         notes.push(format!("{omitted} older events are not shown. Raise --limit to see them."));
     }
     let (after, is_store) = (listing.starts_after, source.facts.backup.is_some());
-    if after > 1 {
+    if after > 1 && !listing.is_preview {
         notes.push(match is_store {
             true => format!("Changes up to revision {after} are not shown. If the timeline has older backups and deltas, an earlier --since reads them."),
             false => format!("Changes up to revision {after} are not shown, because they have been compacted."),
@@ -331,6 +378,6 @@ fn notes(listing: &Listing, source: &Source) -> Vec<String> {
     }
     let is_live = !is_store && source.facts.path.is_none();
     let later = if is_live { "" } else { " For later changes, try --live." };
-    notes.push(format!("The list ends at {}.{later}", source.facts));
+    notes.push(format!("The newest state that was read is {}.{later}", source.facts));
     notes
 }

@@ -6,10 +6,16 @@
 use std::ops::RangeInclusive;
 
 use clap::Args;
+use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Call, Flag};
 use quorate_backup::error::Result;
 use quorate_keyspace::{Change, Namespace, Progress, Selection, View};
 use quorate_kubernetes::{EncryptionConfig, Resource};
+
+use super::source::Source;
+
+/// The API server dates a deletion, and the agent its deltas.
+const CLOCK_MARGIN: SignedDuration = SignedDuration::from_mins(2);
 
 #[derive(Args, Debug, Default)]
 pub struct NamespaceFlags {
@@ -83,6 +89,25 @@ pub async fn deletion_ranges(
     let (state, _) =
         view.fold_changes(&selection, 0, &progress, (Vec::new(), encryption), fold).await?;
     Ok(state.0)
+}
+
+/// Whether the namespace is known not to have been terminating where `preview` starts. Otherwise the preview may show
+/// only a part of its deletion.
+pub async fn starts_intact(preview: &Source, namespace: &Namespace) -> Result<bool> {
+    let Some(unread_until) = preview.unread_until else { return Ok(true) };
+    let fold = |first: &mut Option<Vec<u8>>, change: Change<'_>| {
+        first.get_or_insert_with(|| change.value.to_vec());
+    };
+    let key = namespace.key();
+    let selection = Selection::key(key.clone());
+    let (first, _) =
+        preview.view.fold_changes(&selection, 0, &Progress::default(), None, fold).await?;
+    let Some(object) = first.and_then(|value| preview.encryption.decode(&key, &value)) else {
+        return Ok(false);
+    };
+    let is_later =
+        |time: &str| time.parse().is_ok_and(|time: Timestamp| time > unread_until + CLOCK_MARGIN);
+    Ok(object.deletion_time().is_none_or(is_later))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use quorate_keyspace::{ChangeKind, Namespace, Selection};
 
 use super::display::count_keys;
 use super::history::{DEFAULT_REACH, describe};
-use super::namespace::deletion_ranges;
+use super::namespace::{deletion_ranges, starts_intact};
 use super::source::{Point, Query, Source, SourceFlags};
 use super::undo::{Keys, Undo};
 use crate::cli::print;
@@ -28,6 +28,8 @@ const EVENTS_MAX: usize = 50;
 const NOISE: [&str; 6] =
     ["events/", "leases/", "pods/", "replicasets/", "endpointslices/", "services/endpoints/"];
 
+const QUESTION: &str = "Which change do you want to undo?";
+
 pub struct Search<'a> {
     pub flags: &'a SourceFlags,
     pub selection: &'a Selection,
@@ -36,6 +38,7 @@ pub struct Search<'a> {
     pub context: &'a Context,
 }
 
+#[derive(Clone)]
 struct Candidate {
     revisions: RangeInclusive<i64>,
     description: String,
@@ -65,9 +68,12 @@ impl Search<'_> {
         let mut recorded = Recorded::default();
         let mut store_error = None;
         if self.flags.has_store() && !self.flags.point.live {
-            let read = Box::pin(self.read_store(&live, &mut recorded)).await;
-            store_error =
-                read.err().filter(|error| !matches!(error, BackupError::EmptyStore { .. }));
+            match Box::pin(self.read_store(&live, &recent, &mut recorded)).await {
+                Ok(Some(undo)) => return Ok(undo),
+                Ok(None) | Err(BackupError::EmptyStore { .. }) => {}
+                Err(BackupError::Cancelled) => return Err(BackupError::Cancelled),
+                Err(error) => store_error = Some(error),
+            }
         }
         let candidates = merge(recorded.candidates, recent);
         // Without a deletion in the list, the backups are the only place to look for keys that are all gone.
@@ -96,20 +102,11 @@ impl Search<'_> {
             }
             None => {}
         }
-        let mut menu = Menu::new();
-        for Candidate { revisions, description, undo } in candidates {
-            menu.add(
-                format!("{:<14}  {description}", when(*revisions.start(), &recorded.times)),
-                Some(undo),
-            );
-        }
+        let mut menu = menu_of(candidates, &recorded.times);
         if recorded.has_backups {
             menu.add("Search older backups for keys that are missing now", None);
         }
-        match menu
-            .ask(&self.context.ui, "Which change do you want to undo?")
-            .ok_or(BackupError::Cancelled)?
-        {
+        match menu.ask(&self.context.ui, QUESTION).ok_or(BackupError::Cancelled)? {
             Some(undo) => Ok(undo),
             None => Box::pin(self.search_backups(&live)).await,
         }
@@ -123,6 +120,7 @@ impl Search<'_> {
             since: None,
             limit: EVENTS_MAX,
             groups_revisions: true,
+            stage: None,
         }
     }
 
@@ -132,23 +130,62 @@ impl Search<'_> {
         Point { cluster_id: self.flags.point.cluster_id.clone().or(own), ..Point::default() }
     }
 
-    async fn read_store(&self, live: &Source, recorded: &mut Recorded) -> Result<()> {
-        let query = self.query();
+    /// Returns the operator's choice, if it was among the newest changes of a long history.
+    async fn read_store(
+        &self,
+        live: &Source,
+        recent: &[Candidate],
+        recorded: &mut Recorded,
+    ) -> Result<Option<Undo>> {
+        let mut query = Query { stage: Some(0), ..self.query() };
+        let mut n_offered = 0;
         let mut next = Some(self.newest_recorded(live));
-        while let Some(point) = next {
-            let source = self.flags.open_history(&point, query, self.context).await?;
+        while let Some(point) = &next {
+            let source = self.flags.open_history(point, query, self.context).await?;
             recorded.has_backups = true;
             let older = self.candidates(&source).await?;
-            recorded.candidates = merge(older, std::mem::take(&mut recorded.candidates));
             let events = source.history.all.events().chain(source.history.deletions.events());
             recorded
                 .times
                 .extend(events.filter_map(|event| Some((event.first_revision, event.seen?.at_ms))));
-            recorded.times.extend(source.times);
-            recorded.shortfall = recorded.shortfall.take().or(source.shortfall);
-            next = source.earlier;
+            recorded.times.extend(&source.times);
+            if source.unread_until.is_none() {
+                recorded.candidates = merge(older, std::mem::take(&mut recorded.candidates));
+                recorded.shortfall = recorded.shortfall.take().or(source.shortfall);
+                next = source.earlier;
+                query.stage = None;
+                continue;
+            }
+            let mut newest = merge(older, recent.to_vec());
+            newest.retain(|found| *found.revisions.start() > source.history.complete_after);
+            if newest.len() > n_offered && self.is_intact_before(&source, live).await? {
+                n_offered = newest.len();
+                let mut menu = menu_of(newest, &recorded.times);
+                menu.add("Show older changes", None);
+                if let Some(undo) =
+                    menu.ask(&self.context.ui, QUESTION).ok_or(BackupError::Cancelled)?
+                {
+                    return Ok(Some(undo));
+                }
+            }
+            query.stage = query.stage.map(|stage| stage + 1);
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// Whether the namespace, if any, was not terminating where `preview` starts.
+    async fn is_intact_before(&self, preview: &Source, live: &Source) -> Result<bool> {
+        let Some(namespace) = &self.namespace else { return Ok(true) };
+        // A terminating namespace never becomes active again.
+        let key = namespace.key();
+        if let Some(now) = live.entries(&Selection::key(key.clone())).await?.pop()
+            && now.create_revision <= preview.history.complete_after
+            && let Some(object) = live.encryption.decode(&key, &live.view.value(&now).await?)
+            && object.deletion_time().is_none()
+        {
+            return Ok(true);
+        }
+        starts_intact(preview, namespace).await
     }
 
     async fn candidates(&self, source: &Source) -> Result<Vec<Candidate>> {
@@ -218,10 +255,7 @@ impl Search<'_> {
             if next.is_some() {
                 menu.add("Search older backups", false);
             }
-            if menu
-                .ask(&self.context.ui, "Which change do you want to undo?")
-                .ok_or(BackupError::Cancelled)?
-            {
+            if menu.ask(&self.context.ui, QUESTION).ok_or(BackupError::Cancelled)? {
                 return Ok(Undo::all_before(backup.view.revision() + 1, &backup));
             }
         }
@@ -272,6 +306,14 @@ fn merge(mut preferred: Vec<Candidate>, mut others: Vec<Candidate>) -> Vec<Candi
     preferred.append(&mut others);
     preferred.sort_by_key(|candidate| std::cmp::Reverse(*candidate.revisions.end()));
     preferred
+}
+
+fn menu_of(candidates: Vec<Candidate>, times: &BTreeMap<i64, i64>) -> Menu<Option<Undo>> {
+    let mut menu = Menu::new();
+    for Candidate { revisions, description, undo } in candidates {
+        menu.add(format!("{:<14}  {description}", when(*revisions.start(), times)), Some(undo));
+    }
+    menu
 }
 
 fn when(revision: i64, times: &BTreeMap<i64, i64>) -> String {

@@ -87,6 +87,8 @@ pub struct Query<'a> {
     pub since: Option<Timestamp>,
     pub limit: usize,
     pub groups_revisions: bool,
+    /// A long history is read in stages, from 0 on, each of which reaches further back. `None` reads all at once.
+    pub stage: Option<u32>,
 }
 
 impl Query<'_> {
@@ -132,6 +134,8 @@ pub struct Source {
     pub base: Option<(i64, Timestamp)>,
     /// The result of a [`Query`].
     pub history: History,
+    /// Set if `history` is a preview, which lacks the changes up to about this time. The next stage has more.
+    pub unread_until: Option<Timestamp>,
     /// Why `history` lacks the newest recorded changes.
     pub shortfall: Option<BackupError>,
     /// The changes shortly before the requested time may not have been recorded.
@@ -287,7 +291,10 @@ impl SourceFlags {
             source.view = source.view.at(revision)?;
             (source.facts.revision, source.facts.as_of) = (revision, None);
         }
-        source.facts.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        // A later stage has the warnings of the first.
+        if reach.query.and_then(|query| query.stage).unwrap_or(0) == 0 {
+            source.facts.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        }
         Ok(source)
     }
 
@@ -328,7 +335,12 @@ impl SourceFlags {
             Some(query) => {
                 let options =
                     &|base: &Manifest| query.options(point, query.start_in(&catalogue, base));
-                let listing = Listing { selection: query.selection, reach: query.reach, options };
+                let listing = Listing {
+                    selection: query.selection,
+                    reach: query.reach,
+                    stage: query.stage,
+                    options,
+                };
                 open_view(&request, &catalogue, selection, Some(&listing)).await?
             }
             None => open_view(&request, &catalogue, selection, None).await?,
@@ -354,6 +366,7 @@ impl SourceFlags {
             cluster_id: u64::from_str_radix(cluster_of(&viewed.base.cluster_id), 16).ok(),
             base: Some((viewed.base.snapshot.revision, viewed.base.captured_at())),
             history: viewed.history,
+            unread_until: viewed.unread_until,
             shortfall: viewed.shortfall,
             may_be_outdated: viewed.may_be_outdated,
             times: viewed.times,
@@ -398,6 +411,7 @@ impl Source {
             cluster_id: None,
             base: None,
             history: History::default(),
+            unread_until: None,
             shortfall: None,
             may_be_outdated: false,
             times: BTreeMap::new(),

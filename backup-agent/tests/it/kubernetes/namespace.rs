@@ -83,7 +83,7 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     plane.store.wait_recorded(get_all(&plane.etcd.client().await).await.1).await;
     let history = plane.run("history --namespace shop --deletions").await.ok().stdout;
     assert!(
-        history.contains("exists at the end") && !history.contains("bring it back"),
+        history.contains("exists in the newest state") && !history.contains("bring it back"),
         "{history}"
     );
 
@@ -151,7 +151,7 @@ async fn delete_namespace(plane: &ControlPlane, config: &str) -> [String; 2] {
     let mut lines = history.lines().skip_while(|line| !line.contains("To bring it back")).skip(1);
     let commands = [(); 2].map(|()| lines.next().expect("a command").trim().to_owned());
     assert_eq!(
-        history.lines().rev().find_map(|line| line.strip_prefix("    undo: ")),
+        history.lines().find_map(|line| line.strip_prefix("    undo: ")),
         Some(&*commands[0])
     );
     commands

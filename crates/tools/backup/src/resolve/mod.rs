@@ -7,6 +7,7 @@ mod approximations;
 mod imported;
 mod key_loss;
 mod materialize;
+mod preview;
 mod refusal;
 mod remnants;
 mod replay;

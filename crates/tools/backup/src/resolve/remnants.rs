@@ -24,6 +24,10 @@ pub(super) struct Remnants {
 }
 
 impl Remnants {
+    pub(super) fn none() -> Self {
+        Self { revisions: RangeInclusive::new(1, 0), by_revision: BTreeMap::new() }
+    }
+
     pub(super) fn of(base: &dyn History) -> Result<Self> {
         let revisions = (base.revision() - TAIL_LENGTH as i64).max(1) + 1..=base.compact_revision();
         let mut by_revision = BTreeMap::new();

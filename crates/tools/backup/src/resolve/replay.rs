@@ -53,6 +53,18 @@ impl Replay {
         Ok(Self { stop: plan.stop, revision, tail, remnants, as_of, after_stop: None })
     }
 
+    /// Starts after a delta that is not read, so the later ones are compared only with each other.
+    pub(super) fn after(plan: &Plan, unread: &DeltaName) -> Self {
+        Self {
+            stop: plan.stop,
+            revision: unread.last,
+            tail: Tail::default(),
+            remnants: Remnants::none(),
+            as_of: unread.until,
+            after_stop: None,
+        }
+    }
+
     /// The last revision applied.
     pub fn revision(&self) -> i64 {
         self.revision

@@ -3,6 +3,7 @@
 //! The base is verified by its SHA-256, and the deltas pass the same checks as in a restore.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use jiff::Timestamp;
 use quorate_advice::Hint;
@@ -14,13 +15,14 @@ use quorate_proto::mvccpb::Event;
 use super::materialize::{
     Attempts, Failure, Purpose, Request, fetch_base, recording_gap, replay_object,
 };
+use super::preview;
 use super::replay::Replay;
 use super::resolver::{Plan, Target, extend_back};
 use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::{Catalogue, read_deltas};
 use crate::error::{BackupError, Result};
 use crate::format::backup_id::BackupId;
-use crate::format::delta::Delta;
+use crate::format::delta::{Delta, DeltaName};
 use crate::format::manifest::Manifest;
 use crate::snapshot::SnapshotHistory;
 use crate::system::space::Allowance;
@@ -33,6 +35,8 @@ pub struct Listing<'a> {
     pub selection: &'a Selection,
     /// An older base backup is used if one is needed to cover the history from this time.
     pub reach: Timestamp,
+    /// If the history is long, this stage reads only its newest deltas. `None` reads all.
+    pub stage: Option<u32>,
     /// Takes the base backup.
     pub options: &'a (dyn Fn(&Manifest) -> history::Options + Sync),
 }
@@ -47,6 +51,8 @@ pub struct Viewed {
     pub times: BTreeMap<i64, i64>,
     /// Empty without a [`Listing`].
     pub history: History,
+    /// For a preview: neither the base nor the changes up to this time were read. The view has only the keys that changed later.
+    pub unread_until: Option<Timestamp>,
     /// With a [`Listing`]: why the newest recorded changes could not be read.
     pub shortfall: Option<BackupError>,
     /// The target is a time, and changes shortly before it may not have been recorded.
@@ -69,12 +75,14 @@ pub async fn open_view(
     listing: Option<&Listing<'_>>,
 ) -> Result<Viewed> {
     let mut attempts = Attempts::new(request, catalogue).await?;
+    let mut stage = listing.and_then(|listing| listing.stage);
     loop {
         let mut plan = attempts.plan()?;
         if let Some(listing) = listing {
             plan = extend_back(&attempts.catalogue, plan, listing.reach);
         }
-        match read(&attempts, &plan, selection, listing).await {
+        let n_unread = stage.take().map_or(0, |stage| preview::n_unread(&plan, stage));
+        match read(&attempts, &plan, n_unread, selection, listing).await {
             Ok((mut viewed, replay)) => {
                 match attempts.shortfall(&plan, &replay, Purpose::Read).await {
                     Some(error) if listing.is_none() => return Err(error),
@@ -85,36 +93,77 @@ pub async fn open_view(
                     .extend(viewed.shortfall.as_ref().map(|error| error.to_string().into()));
                 return Ok(viewed);
             }
+            // Without the base, it is unknown which of two deltas is wrong. The whole read decides.
+            Err(_) if n_unread > 0 => {}
             Err(failure) => attempts.recover_from(failure).await?,
         }
     }
 }
 
-/// Downloads the base backup, and overlays the plan's changes to the selected keys.
+/// What the deltas are applied to.
+struct Start {
+    view: FileView,
+    replay: Replay,
+    reader: Option<Reader>,
+}
+
+impl Start {
+    async fn from_base(
+        attempts: &Attempts<'_>,
+        plan: &Plan,
+        listing: Option<&Listing<'_>>,
+    ) -> Result<Self, Failure> {
+        let file = attempts.scratch_dir.join("base.db");
+        Box::pin(fetch_base(attempts, plan, &file, Purpose::Read)).await?;
+        let snapshot = &plan.base.snapshot;
+        let history = SnapshotHistory::at(&file, snapshot.revision, snapshot.compact_revision)?;
+        let replay = Replay::new(plan, &history)?;
+        let view = FileView::open_file(&file).map_err(BackupError::from)?;
+        let reader = match listing {
+            Some(listing) => Some(listing.start(&plan.base, &view).await?),
+            None => None,
+        };
+        Ok(Self { view, replay, reader })
+    }
+
+    fn after(
+        unread: &DeltaName,
+        plan: &Plan,
+        listing: &Listing<'_>,
+        scratch: &Path,
+    ) -> Result<Self> {
+        let options = (listing.options)(&plan.base);
+        let options = history::Options { after: options.after.max(unread.last), ..options };
+        Ok(Self {
+            view: FileView::empty(scratch)?,
+            replay: Replay::after(plan, unread),
+            reader: Some(Reader::after_unread(options, unread.until.as_millisecond())),
+        })
+    }
+}
+
+/// Downloads the base backup, and overlays the plan's changes to the selected keys. A preview skips the base and the
+/// first `n_unread` deltas.
 async fn read(
     attempts: &Attempts<'_>,
     plan: &Plan,
+    n_unread: usize,
     selection: &Selection,
     listing: Option<&Listing<'_>>,
 ) -> Result<(Viewed, Replay), Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
-    let (base, file) = (&plan.base, scratch_dir.join("base.db"));
-    let mut deltas = read_deltas(request.store, &plan.deltas);
-    deltas.during(Box::pin(fetch_base(attempts, plan, &file, Purpose::Read))).await?;
-    let (revision_of_base, compacted) = (base.snapshot.revision, base.snapshot.compact_revision);
-    let mut replay = Replay::new(plan, &SnapshotHistory::at(&file, revision_of_base, compacted)?)?;
+    let base = &plan.base;
+    let (unread, names) = plan.deltas.split_at(n_unread);
+    let mut deltas = read_deltas(request.store, names);
+    let Start { view, mut replay, reader } = match unread.last().zip(listing) {
+        Some((unread, listing)) => Start::after(unread, plan, listing, scratch_dir)?,
+        None => deltas.during(Start::from_base(attempts, plan, listing)).await?,
+    };
+    let mut reader = reader.zip(listing.map(|listing| listing.selection));
     let mut changes = ChangeWriter::new(scratch_dir).map_err(BackupError::from)?;
     let mut allowance = Allowance::new(scratch_dir);
     let mut times = BTreeMap::new();
-    let base_view = FileView::open_file(&file).map_err(BackupError::from)?;
-    let mut reader = match listing {
-        Some(listing) => {
-            Some((deltas.during(listing.start(base, &base_view)).await?, listing.selection))
-        }
-        None => None,
-    };
-    let progress =
-        Progress::bytes("reading deltas", plan.deltas.iter().map(|name| name.size).sum());
+    let progress = Progress::bytes("reading deltas", names.iter().map(|name| name.size).sum());
     let mut has_changes = false;
     let mut apply = |delta: &Delta, events: &[&Event]| {
         for kv in events.iter().filter_map(|event| event.kv.as_ref()) {
@@ -143,7 +192,7 @@ async fn read(
         }
         progress.add(name.size);
     }
-    let view = changes.finish(base_view, replay.revision());
+    let view = changes.finish(view, replay.revision());
     let loss = loss_before(attempts, base);
     let gap = recording_gap(catalogue, plan, &replay);
     let mut before_changes = loss.as_ref().and_then(|loss| loss.pinned.last().cloned());
@@ -156,6 +205,7 @@ async fn read(
         as_of: replay.as_of(),
         times,
         history: reader.map(|(reader, _)| reader.finish()).unwrap_or_default(),
+        unread_until: unread.last().map(|delta| delta.until),
         shortfall: None,
         may_be_outdated: gap.is_some(),
         before_changes,
