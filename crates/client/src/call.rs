@@ -14,7 +14,7 @@
 use crate::auth::Session;
 use crate::config::{Config, Patience};
 use crate::error::{ClientError, Result};
-use crate::pool::{Pool, Subchannel, new_subchannel};
+use crate::pool::{Pool, new_subchannel};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prost::Message;
@@ -223,7 +223,7 @@ impl Client {
         match opened {
             Ok(response) => Ok((index, response.into_inner())),
             Err(status) => {
-                let error = ClientError::from_status(&subchannel.endpoint.text, status);
+                let error = subchannel.note_failure(status);
                 if error.is_unavailable() || error.is_learner_or_leaderless() {
                     self.pool.move_on(index);
                 }
@@ -260,13 +260,13 @@ impl Client {
                 .build_request(request(), token.as_deref(), deadline)
                 .map_err(|status| ClientError::from_status(&subchannel.endpoint.text, status))?;
             let response = attempt(self.grpc(subchannel.channel.clone()), outgoing);
-            let response = self.await_response(effect, subchannel, token.as_deref(), response);
+            let response = self.await_response(effect, index, token.as_deref(), response);
             let error = match within(deadline, response).await {
                 Some(Ok(response)) => {
                     subchannel.liveness.mark_alive();
                     return Ok(response);
                 }
-                Some(Err(status)) => ClientError::from_status(&subchannel.endpoint.text, status),
+                Some(Err(status)) => subchannel.note_failure(status),
                 None => return Err(self.timed_out(None)),
             };
             if is_own_timeout(&error, deadline) {
@@ -312,7 +312,7 @@ impl Client {
     async fn await_response<T>(
         &self,
         effect: Effect,
-        subchannel: &Subchannel,
+        index: usize,
         token: Option<&str>,
         mut response: Attempt<T>,
     ) -> std::result::Result<T, Status> {
@@ -325,7 +325,7 @@ impl Client {
         tokio::select! {
             response = response => response,
             () = self.session.until_stale(self, token) => Err(EtcdError::InvalidAuthToken.into()),
-            () = self.until_unresponsive(subchannel) => {
+            () = self.until_unresponsive(index) => {
                 Err(Status::unavailable("the member accepts requests but does not respond"))
             }
         }
@@ -350,7 +350,7 @@ impl Client {
     }
 
     /// Adds the token, API version, leader requirement and timeout to a request.
-    fn build_request<M>(
+    pub(crate) fn build_request<M>(
         &self,
         message: M,
         token: Option<&str>,

@@ -2,13 +2,22 @@
 //! without responding, and a write sent to it could not be retried. Go's library waits for the
 //! server's first frame for the same reason.
 //!
+//! A read is sent at once, and its member is checked only if the response is late. In both cases,
+//! a member that has not responded lately gets only a head start over the others. Losing that race
+//! says nothing about its health. Only probes race, so no write is sent twice.
+//!
 //! Clients with a single endpoint skip the check, because they cannot fail over.
 
 use crate::call::Client;
 use crate::pool::Subchannel;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb as pb;
+use std::future::{pending, ready};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use tokio::time::sleep;
 use tonic::Status;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic_prost::ProstCodec;
@@ -18,6 +27,9 @@ const CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// A read that takes longer than this triggers a liveness probe.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
+
+/// How long a member that has not responded lately is awaited alone.
+const HEAD_START: Duration = Duration::from_millis(50);
 
 /// When a member last responded, and whether it is a learner.
 #[derive(Debug, Default)]
@@ -57,12 +69,16 @@ impl Liveness {
 /// The result of a probe.
 #[derive(PartialEq, Eq)]
 enum Probe {
-    /// It responded, or failed in a way that the actual request will report better.
+    /// It responded, if only to deny access.
     Alive,
+    /// It failed in a way that the actual request will report better.
+    Fails,
     /// It responded, but accepts neither writes nor streams.
     Learner,
     /// It accepted the connection but did not respond.
     Hangs,
+    /// A voter responded sooner, and the pool has moved to it.
+    Overtaken,
 }
 
 impl Client {
@@ -74,30 +90,71 @@ impl Client {
             let probe = match subchannel.liveness.fresh() {
                 Some(seen) if seen.is_learner => Probe::Learner,
                 Some(_) => Probe::Alive,
-                None => self.probe(subchannel).await,
+                None => Box::pin(self.race(index)).await,
             };
-            if probe == Probe::Alive {
+            if matches!(probe, Probe::Alive | Probe::Fails) {
                 return;
             }
             self.pool.move_on(index);
         }
     }
 
-    /// Resolves if the member hangs, but not if it is merely slow.
-    pub(crate) async fn until_unresponsive(&self, subchannel: &Subchannel) {
+    /// Resolves if the member at `index` hangs, but not if it merely takes long over a request.
+    pub(crate) async fn until_unresponsive(&self, index: usize) {
         if self.pool.len() == 1 {
-            std::future::pending::<()>().await;
+            pending::<()>().await;
         }
-        loop {
-            tokio::time::sleep(CHECK_AFTER).await;
-            if self.probe(subchannel).await == Probe::Hangs {
-                return;
+        let overtaken = async {
+            sleep(HEAD_START).await;
+            let is_known = self.pool.get(index).liveness.fresh().is_some();
+            if is_known || Box::pin(self.race(index)).await != Probe::Overtaken {
+                pending::<()>().await;
+            }
+        };
+        let hung = async {
+            loop {
+                sleep(CHECK_AFTER).await;
+                if self.probe(index).await == Probe::Hangs {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            () = overtaken => {}
+            () = hung => {}
+        }
+    }
+
+    /// Probes the member at `index`, and one more of the others whenever [`HEAD_START`] has passed.
+    async fn race(&self, index: usize) -> Probe {
+        // A member without a leader responds at once, and could serve nothing.
+        let with_leader = &self.with_require_leader();
+        let others = (1..self.pool.len()).map(|turn| async move {
+            sleep(HEAD_START * turn as u32).await;
+            let other = (index + turn) % self.pool.len();
+            (with_leader.probe(other).await == Probe::Alive).then_some(other)
+        });
+        let mut voters = FuturesUnordered::from_iter(others).filter_map(ready);
+        tokio::select! {
+            biased;
+            probe = self.probe(index) => probe,
+            Some(voter) = voters.next() => {
+                self.pool.move_to(index, voter);
+                Probe::Overtaken
             }
         }
     }
 
-    /// Probes the member with a status request, which any member serves to any client.
-    async fn probe(&self, subchannel: &Subchannel) -> Probe {
+    /// Runs to its end even if nobody waits for it. The member would count a cancelled request as a
+    /// failure, and an abandoned dial would fail the next request.
+    async fn probe(&self, index: usize) -> Probe {
+        let client = self.clone();
+        let probe = tokio::spawn(async move { client.ask_status(client.pool.get(index)).await });
+        probe.await.unwrap_or(Probe::Fails)
+    }
+
+    /// Sends no token, because logging in needs a responsive member.
+    async fn ask_status(&self, subchannel: &Subchannel) -> Probe {
         let limit = self
             .timeout
             .map_or(self.config.dial_timeout, |timeout| self.config.dial_timeout.min(timeout / 3));
@@ -106,23 +163,22 @@ impl Client {
             grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
             let path = PathAndQuery::from_static("/etcdserverpb.Maintenance/Status");
             let codec = ProstCodec::<pb::StatusRequest, pb::StatusResponse>::default();
-            grpc.unary(tonic::Request::new(pb::StatusRequest {}), path, codec).await
+            grpc.unary(self.build_request(pb::StatusRequest {}, None, None)?, path, codec).await
         };
         let response = tokio::select! {
             biased;
             response = request => response,
             () = Box::pin(self.until_overdue(subchannel, limit)) => return Probe::Hangs,
         };
+        let liveness = &subchannel.liveness;
         match response {
-            Ok(status) if status.get_ref().is_learner => {
-                subchannel.liveness.mark_learner();
-                Probe::Learner
-            }
-            Ok(_) => {
-                subchannel.liveness.mark_alive();
-                Probe::Alive
-            }
-            Err(_) => Probe::Alive,
+            Ok(status) => liveness.set(status.get_ref().is_learner),
+            Err(status) if is_denial(&status) => liveness.mark_alive(),
+            Err(_) => return Probe::Fails,
+        }
+        match liveness.fresh() {
+            Some(seen) if seen.is_learner => Probe::Learner,
+            _ => Probe::Alive,
         }
     }
 
@@ -130,15 +186,22 @@ impl Client {
     /// name that resolves sooner. If DNS is slow for all of them, moving on would start the wait again.
     async fn until_overdue(&self, subchannel: &Subchannel, limit: Duration) {
         let overdue = async {
-            tokio::time::sleep(limit).await;
+            sleep(limit).await;
             if subchannel.lookup.is_pending() {
                 self.pool.until_another_resolves(&subchannel.endpoint).await;
             }
         };
         tokio::select! {
             biased;
-            () = subchannel.lookup.until_next_end() => tokio::time::sleep(limit).await,
+            () = subchannel.lookup.until_next_end() => sleep(limit).await,
             () = overdue => {}
         }
     }
+}
+
+/// With authentication enabled, most releases of etcd deny their status to an anonymous client.
+fn is_denial(status: &Status) -> bool {
+    let message = status.message();
+    let error = EtcdError::from_text(message).or_else(|| EtcdError::from_auth_store_text(message));
+    matches!(error, Some(EtcdError::UserNameIsEmpty | EtcdError::PermissionDenied))
 }

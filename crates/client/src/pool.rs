@@ -1,7 +1,8 @@
 //! A client's endpoints, each with one lazily opened connection.
 //!
 //! The pool starts at a random endpoint to spread clients over the members. It stays there until
-//! the endpoint fails, then moves to the next one, round robin.
+//! the endpoint fails, then moves to the next one, round robin. [`crate::liveness`] moves it past
+//! a member that hangs.
 
 use crate::config::Config;
 use crate::dial::Dialer;
@@ -11,10 +12,12 @@ use crate::liveness::Liveness;
 use crate::lookup::{Lookup, cause_of_timeout};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use quorate_proto::errors::EtcdError;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use tonic::Status;
 use tonic::transport::Channel;
 
 /// Go's gRPC library never pings more often than this; etcd disconnects clients that do.
@@ -31,6 +34,17 @@ pub(crate) struct Subchannel {
     pub(crate) channel: Channel,
     pub(crate) liveness: Arc<Liveness>,
     pub(crate) lookup: Lookup,
+}
+
+impl Subchannel {
+    /// Converts a request's status, and remembers if it shows a learner. One that denies its status passes a probe as a voter.
+    pub(crate) fn note_failure(&self, status: Status) -> ClientError {
+        let error = ClientError::from_status(&self.endpoint.text, status);
+        if error.etcd() == Some(EtcdError::NotSupportedForLearner) {
+            self.liveness.mark_learner();
+        }
+        error
+    }
 }
 
 pub(crate) struct Pool {
@@ -68,10 +82,19 @@ impl Pool {
         (index, &self.subchannels[index])
     }
 
+    /// The connection with an index that [`Pool::current`] could return.
+    pub(crate) fn get(&self, index: usize) -> &Subchannel {
+        &self.subchannels[index]
+    }
+
     /// Advances past connection `failed`, unless another caller already has.
     pub(crate) fn move_on(&self, failed: usize) {
-        let next = (failed + 1) % self.subchannels.len();
-        let _ = self.current.compare_exchange(failed, next, Ordering::Relaxed, Ordering::Relaxed);
+        self.move_to(failed, (failed + 1) % self.subchannels.len());
+    }
+
+    /// Moves from one connection to another, unless another caller has already left the first.
+    pub(crate) fn move_to(&self, from: usize, to: usize) {
+        let _ = self.current.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// The connection to an endpoint, if it is in this pool.

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod changing_users;
+mod frozen;
 mod member;
 
 use member::Member;

@@ -57,6 +57,16 @@ impl Member {
         self.server.kill();
     }
 
+    /// Suspends the process. Its port still accepts connections.
+    pub fn pause(&self) {
+        self.server.pause();
+    }
+
+    /// Continues after [`Member::pause`].
+    pub fn resume(&self) {
+        self.server.resume();
+    }
+
     /// Starts or restarts the process with the same data and ports.
     pub fn run(&mut self) {
         self.server.restart();
