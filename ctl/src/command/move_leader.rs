@@ -6,6 +6,9 @@ use super::member_name;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use quorate_client::MaintenanceClient;
 use quorate_cluster::plan::{self, StepOutput};
 use quorate_observe::MemberId;
 use std::ffi::OsString;
@@ -33,18 +36,34 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     if args.guard.is_enabled() {
         return guarded(args.guard, to, session).await;
     }
+    let (from, leader) = find_leader(session).await?;
+    let response = leader.move_leader(to).await?;
+    session.printer.print(&Output::MoveLeader { from, to, response })
+}
+
+/// The leader's ID and service. All endpoints are asked at once, so that a member that hangs does not hide the leader.
+async fn find_leader(session: &Session) -> Outcome<(u64, MaintenanceClient)> {
+    let mut statuses = FuturesUnordered::new();
     for endpoint in session.endpoints() {
-        let client = session.client.at(&endpoint)?;
-        let status = client.maintenance().status().await?;
-        let member = status.header.unwrap_or_default().member_id;
-        if status.leader == member {
-            let response = client.maintenance().move_leader(to).await?;
-            let from = member;
-            return session.printer.print(&Output::MoveLeader { from, to, response });
+        let member = session.client.at(&endpoint)?.maintenance();
+        statuses.push(async move { member.status().await.map(|status| (status, member)) });
+    }
+    let mut failure = None;
+    while let Some(response) = statuses.next().await {
+        match response {
+            Ok((status, member))
+                if status.leader == status.header.unwrap_or_default().member_id =>
+            {
+                return Ok((status.leader, member));
+            }
+            Ok(_) => {}
+            Err(error) => failure = failure.or(Some(Failure::from(error))),
         }
     }
     let endpoints = session.endpoints().join(" ");
-    Err(Failure::new(exit::BAD_ARGS, format!("no leader endpoint given at [{endpoints}]")))
+    Err(failure.unwrap_or_else(|| {
+        Failure::new(exit::BAD_ARGS, format!("no leader endpoint given at [{endpoints}]"))
+    }))
 }
 
 /// Finds the leader among all members, even if it is not in `--endpoints`.
