@@ -20,6 +20,9 @@ type request struct {
 	Corpus          string
 	ValueBytes      int `json:"value_bytes"`
 	Batch           int
+	Kind            string
+	Size            int
+	Paged           bool
 }
 
 func (w *workload) perform(r request) (result sample, err error) {
@@ -57,7 +60,7 @@ func (w *workload) perform(r request) (result sample, err error) {
 	case "api-create":
 		return w.measureWrites(func() (sample, error) { return w.apiServer.create(r.Count) })
 	case "api-list":
-		return w.measure(func() (sample, error) { return w.apiServer.list(r.Count) })
+		return w.measure(func() (sample, error) { return w.apiServer.list(r.Count, r.Paged) })
 	case "prepare-crash":
 		return w.prepareCrash(r.Count)
 	case "await-read":
@@ -85,6 +88,20 @@ func (w *workload) perform(r request) (result sample, err error) {
 		return sample{}, nil
 	case "stop-puts":
 		return w.stopPuts()
+	case "renew":
+		return w.renewInTurn(r.Count)
+	case "prepare-bursts":
+		w.bursts, err = w.prepareBursts(r.Kind, r.Count, r.Size)
+		return sample{}, err
+	case "send-bursts":
+		return w.bursts.run()
+	case "start-light-client":
+		w.light, err = w.startLightClient()
+		return sample{}, err
+	case "stop-light-client":
+		return w.light.finish()
+	case "await-write":
+		return sample{}, w.awaitWrite(r.Member)
 	}
 	return sample{}, errors.New("unknown action")
 }

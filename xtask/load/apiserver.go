@@ -75,15 +75,19 @@ func (a *apiServer) create(count int) (sample, error) {
 	})
 }
 
-// list reads all ConfigMaps count times, in pages. Each listed object is one operation.
-func (a *apiServer) list(count int) (sample, error) {
+// list reads all ConfigMaps count times. Each listed object is one operation.
+func (a *apiServer) list(count int, isPaged bool) (sample, error) {
+	limit := 0
+	if isPaged {
+		limit = pageSize
+	}
 	var latencies []time.Duration
 	start := time.Now()
 	for range count {
 		listed, token := 0, ""
 		for more := true; more; more = token != "" {
 			sent := time.Now()
-			body, err := readBody(a.http.Get(fmt.Sprintf("%sconfigmaps?limit=%d&continue=%s", a.url, pageSize, url.QueryEscape(token))))
+			body, err := readBody(a.http.Get(fmt.Sprintf("%sconfigmaps?limit=%d&continue=%s", a.url, limit, url.QueryEscape(token))))
 			if err != nil {
 				return sample{}, err
 			}

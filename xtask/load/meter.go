@@ -24,6 +24,8 @@ type sample struct {
 	FailedPuts    float64 `json:"failed_puts"`
 	Snapshots     float64 `json:"snapshots"`
 	Member        int     `json:"member"`
+	// By kind of request.
+	LightP99Ms map[string]float64 `json:"light_p99_ms,omitempty"`
 }
 
 // measure runs work, and adds its cost to the sample that it returns.

@@ -27,6 +27,7 @@ const (
 	probeStream
 	scatterStream
 	rangeStream
+	lightStream
 )
 
 type object struct {
@@ -54,6 +55,8 @@ type workload struct {
 	smallKeys int
 	apiServer *apiServer
 	stopPuts  func() (sample, error)
+	bursts    *bursts
+	light     *lightClient
 }
 
 func newWorkload(c *cluster, objects, clients int) *workload {

@@ -18,6 +18,12 @@ func saturate(count, clients int, send func(n int) error) (sample, error) {
 	return drive(count, clients, func(int) time.Time { return time.Now() }, send)
 }
 
+// each is saturate without the latencies.
+func each(count, clients int, send func(n int) error) error {
+	_, err := saturate(count, clients, send)
+	return err
+}
+
 // atRate sends requests on a fixed schedule. Latency counts from the scheduled time, so it includes queueing.
 func atRate(rate int, duration time.Duration, send func(n int) error) (sample, error) {
 	start := time.Now()

@@ -1,10 +1,13 @@
-// The client's part of a restart. The caller kills and starts the member between prepareCrash and awaitRead.
+// The client's part of a restart. The caller kills and starts the member between prepareCrash and awaitRead,
+// or recovers it before awaitWrite.
 package main
 
 import (
 	"context"
 	"fmt"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const retryInterval = 10 * time.Millisecond
@@ -37,5 +40,27 @@ func (w *workload) awaitRead(member int) error {
 			return false, fmt.Errorf("the restarted member is at revision %d, expected %d", response.Header.Revision, w.revision())
 		}
 		return err == nil, nil
+	})
+}
+
+// awaitWrite waits until a recovered member accepts a write, and checks that it has every object.
+func (w *workload) awaitWrite(member int) error {
+	client, err := w.dialEagerly(w.members[member].endpoint)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	count := clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	return poll("the recovered member to accept a write", retryInterval, func() (bool, error) {
+		response, err := client.Txn(ctx).Then(count, clientv3.OpPut("/recovered", "")).Commit()
+		if err != nil {
+			return false, nil
+		}
+		if found := response.Responses[0].GetResponseRange().Count; found != int64(w.created) {
+			return false, fmt.Errorf("the recovered member has %d of %d objects", found, w.created)
+		}
+		return true, nil
 	})
 }

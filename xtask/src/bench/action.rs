@@ -22,7 +22,7 @@ pub enum Action {
     ReadRanges { count: u32 },
     ApiConnect { kubeconfig: serde_json::Value },
     ApiCreate { count: u32 },
-    ApiList { count: u32 },
+    ApiList { count: u32, paged: bool },
     PrepareCrash { count: u32 },
     AwaitRead { member: usize },
     StartWrites { rate: u32 },
@@ -35,4 +35,23 @@ pub enum Action {
     FillSmall { corpus: PathBuf, count: u32, value_bytes: u64, batch: u32 },
     StartPuts { member: usize, rate: u32 },
     StopPuts,
+    Renew { count: u32 },
+    PrepareBursts { kind: Burst, count: u32, size: u32 },
+    SendBursts,
+    StartLightClient,
+    StopLightClient,
+    AwaitWrite { member: usize },
+}
+
+/// Mirrors `burstKinds` in `xtask/load/bursts.go`.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Burst {
+    LargeWrites,
+    Deletions,
+    Lists,
+    Renewals,
+    Logins,
+    Connections,
+    SlowWatcher,
 }

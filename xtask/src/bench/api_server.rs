@@ -17,7 +17,7 @@ const FLAGS: [&str; 2] = [
 ];
 
 pub fn run(round: &mut Round<'_>) -> Result<()> {
-    if !round.options.selects_any(&[Phase::ApiCreate, Phase::ApiList]) {
+    if !round.options.selects_any(&[Phase::ApiCreate, Phase::ApiList, Phase::ApiListUnpaged]) {
         return Ok(());
     }
     ensure!(kubernetes_dir().exists(), "kube-apiserver is missing. Run `cargo xtask hosts` first");
@@ -29,7 +29,10 @@ pub fn run(round: &mut Round<'_>) -> Result<()> {
     // The API server is the bottleneck, so creating all objects would take minutes.
     let count = round.options.measured_objects().div_ceil(4);
     round.require(Phase::ApiCreate, || load.perform(&Action::ApiCreate { count }))?;
-    round.measure(Phase::ApiList, |_| load.perform(&Action::ApiList { count: LISTS }))
+    for (phase, paged) in [(Phase::ApiList, true), (Phase::ApiListUnpaged, false)] {
+        round.measure(phase, |_| load.perform(&Action::ApiList { count: LISTS, paged }))?;
+    }
+    Ok(())
 }
 
 fn flags(deployment: &Deployment) -> Vec<String> {

@@ -4,7 +4,7 @@ use serde::{Serialize, Serializer};
 use testbed::outages::Scenario;
 
 use super::phase::Phase;
-use super::sample::Sample;
+use super::sample::{LightRequest, Sample};
 use super::statistics::rounded;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -33,6 +33,10 @@ pub enum Metric {
     CommandRead,
     CommandRss,
     Stored,
+    Startup,
+    /// The p99 of the light client's requests.
+    #[serde(untagged)]
+    Light(LightRequest),
     /// The time until the cluster serves again.
     #[serde(untagged, serialize_with = "scenario_name")]
     Delay(Scenario),
@@ -51,20 +55,39 @@ impl Metric {
         const DISK: &[Metric] = &[Written, Syncs, DeviceWritten, DeviceWrites, DeviceFlushes];
         const AVAILABILITY: &[Metric] = &[Throughput, LongestGap, SlowestPut, FailedPuts];
         const COMMAND: &[Metric] = &[Seconds, CommandCpu, CommandRead];
+        const LIGHT_CLIENT: &[Metric] = &[
+            Light(LightRequest::Get),
+            Light(LightRequest::List),
+            Light(LightRequest::Put),
+            Light(LightRequest::Event),
+            Light(LightRequest::Renewal),
+        ];
         let groups: &[&[Self]] = match phase {
             Phase::Create | Phase::Update | Phase::Steady | Phase::Churn => {
                 &[REQUESTS, DISK, &[DatabaseSize]]
             }
             Phase::SlowDisk | Phase::ApiCreate => &[REQUESTS, DISK],
-            Phase::List | Phase::KeysOnly | Phase::Scattered | Phase::ApiList => {
-                &[REQUESTS, &[Read]]
-            }
+            Phase::List
+            | Phase::KeysOnly
+            | Phase::Scattered
+            | Phase::ApiList
+            | Phase::ApiListUnpaged => &[REQUESTS, &[Read]],
             Phase::Compact => &[&[Seconds, SlowestGet, SlowestPut, Cpu, Read], DISK],
             Phase::Idle => &[&[Cpu], DISK],
             Phase::Snapshot => &[&[Seconds, Cpu, Read, DatabaseSize]],
             Phase::Restart => &[&[Seconds, Cpu]],
             Phase::Replace => &[&[Seconds, Snapshots], AVAILABILITY],
             Phase::RollingRestart => &[AVAILABILITY],
+            Phase::Renew | Phase::RenewOneMember => &[REQUESTS],
+            Phase::LargeWrites
+            | Phase::Deletions
+            | Phase::LargeLists
+            | Phase::BulkRenewals
+            | Phase::Logins
+            | Phase::Connections
+            | Phase::SlowWatcher => &[&[P50], LIGHT_CLIENT],
+            Phase::SnapshotUnderWrites => &[&[Seconds, SlowestPut, DatabaseSize]],
+            Phase::ManualRecovery => &[&[Seconds, Startup]],
             Phase::Outages => {
                 let scenarios =
                     Scenario::ELECTION_TIMEOUTS.into_iter().flat_map(Scenario::all_with);
@@ -105,6 +128,8 @@ impl Metric {
             CommandCpu => ("CPU", "s"),
             CommandRead => ("read", "MB"),
             Stored => ("stored", "MB"),
+            Startup => ("server's startup", "s"),
+            Light(request) => return (format!("light client's {request} p99"), "ms"),
             Delay(scenario) => return (scenario.to_string(), "s"),
         };
         (name.to_owned(), unit)
@@ -136,6 +161,8 @@ impl Metric {
             CommandRead => sample.command_read_bytes? / 1e6,
             CommandRss => sample.command_rss_bytes? / 1e6,
             Stored => sample.stored_bytes? / 1e6,
+            Startup => sample.startup_seconds?,
+            Light(request) => *sample.light_p99_ms.get(&request)?,
             Delay(scenario) => *sample.delay_seconds.get(&scenario.to_string())?,
         })
     }

@@ -69,7 +69,7 @@ pub fn run(round: &mut Round<'_>) -> Result<()> {
 }
 
 /// Saves a snapshot of the first member with etcd's etcdctl.
-fn snapshot(deployment: &mut Deployment) -> Result<Sample> {
+pub fn snapshot(deployment: &mut Deployment) -> Result<Sample> {
     let etcdctl = reference::ensure(reference::Version::V3_7_4, false)?.join("etcdctl");
     let file = deployment.dir.path().join("snapshot.db");
     let mut command = vec![etcdctl.display().to_string()];

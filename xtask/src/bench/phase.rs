@@ -3,7 +3,9 @@
 use clap::ValueEnum;
 use serde::Serialize;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, strum::Display)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, strum::Display,
+)]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum Phase {
@@ -41,6 +43,30 @@ pub enum Phase {
     ApiCreate,
     /// List the ConfigMaps through kube-apiserver
     ApiList,
+    /// List them without pages
+    ApiListUnpaged,
+    /// Renew a lease on the leader, one request at a time
+    Renew,
+    /// The same on one member, which needs no round trip to a quorum
+    RenewOneMember,
+    /// Write 16 values of 1 MiB at once. This and the next six phases send a burst per second, beside a light client
+    LargeWrites,
+    /// Delete 20,000 watched keys in one request
+    Deletions,
+    /// List 16 MB, 16 times at once
+    LargeLists,
+    /// Renew 1,000 leases on one stream, ten times
+    BulkRenewals,
+    /// Log in with a password, 24 times at once
+    Logins,
+    /// Connect 500 clients at once, each with a watcher
+    Connections,
+    /// Write 16 MB that a watcher receives at 100 Mbit/s
+    SlowWatcher,
+    /// Run `etcdctl snapshot save` during puts. One member, no TLS
+    SnapshotUnderWrites,
+    /// Run `quorate recover` on a killed member's data, until the first write. One member, no TLS
+    ManualRecovery,
     /// Back up etcd with large values, under load: the agent beside a cron script. Needs zstd
     Backup,
     /// Restore that backup
@@ -69,19 +95,32 @@ impl Phase {
         )
     }
 
+    /// Whether the phase is a case in which the server's design may make it slower than etcd.
+    pub fn is_server_case(self) -> bool {
+        (Self::ApiListUnpaged..=Self::ManualRecovery).contains(&self)
+    }
+
     /// What counts as one operation.
     pub fn operation(self) -> &'static str {
         match self {
             Self::Create | Self::ApiCreate => "create",
             Self::Update | Self::Steady | Self::Churn | Self::SlowDisk => "update",
             Self::Replace | Self::RollingRestart => "put",
-            Self::List | Self::ApiList => "listed object",
+            Self::List | Self::ApiList | Self::ApiListUnpaged => "listed object",
             Self::KeysOnly => "listed key",
             Self::Compact => "removed revision",
             Self::Idle => "second",
             Self::Restart => "restart",
-            Self::Outages => "recovery",
-            Self::Snapshot => "snapshot",
+            Self::Outages | Self::ManualRecovery => "recovery",
+            Self::Snapshot | Self::SnapshotUnderWrites => "snapshot",
+            Self::Renew | Self::RenewOneMember => "renewal",
+            Self::LargeWrites
+            | Self::Deletions
+            | Self::LargeLists
+            | Self::BulkRenewals
+            | Self::Logins
+            | Self::Connections
+            | Self::SlowWatcher => "burst",
             Self::Scattered => "range",
             Self::Backup | Self::BackupSmallKeys => "backup",
             Self::Restore

@@ -97,7 +97,7 @@ impl Row {
 }
 
 fn line(label: &str, [quorate, etcd, ratio]: [&str; 3], target: &str) -> String {
-    let line = format!("{label:<34}{quorate:>10}{etcd:>10}{ratio:>8}  {target}");
+    let line = format!("{label:<38}{quorate:>10}{etcd:>10}{ratio:>8}  {target}");
     format!("{}\n", line.trim_end())
 }
 

@@ -42,7 +42,27 @@ pub struct Sample {
     /// The time until the cluster served again, by outage. It is infinite, and `null` in JSON, if the cluster did not.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub delay_seconds: BTreeMap<String, f64>,
+    /// The p99 of a light client's requests beside the phase's load.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub light_p99_ms: BTreeMap<LightRequest, f64>,
+    /// The part of a recovery from the server's start until the first write.
+    pub startup_seconds: Option<f64>,
     /// The result of `PrepareCrash`, `FindFollower` or `FindLeader`.
     #[serde(skip_serializing)]
     pub member: usize,
+}
+
+/// What the light client in `xtask/load/light.go` times.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, strum::Display,
+)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum LightRequest {
+    Get,
+    List,
+    Put,
+    /// From a put until its watch event.
+    Event,
+    Renewal,
 }

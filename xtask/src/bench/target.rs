@@ -25,6 +25,10 @@ pub enum Target {
 impl Target {
     pub fn of(phase: Phase, metric: Metric) -> Option<Self> {
         use Phase::*;
+        if phase.is_server_case() {
+            let is_time = matches!(metric, Metric::Seconds | Metric::P50 | Metric::Light(_));
+            return is_time.then_some(Self::RatioAtMost(1.5));
+        }
         Some(match (metric, phase) {
             (Metric::Written, Create | Update | Steady) => Self::RatioAtMost(1.0),
             (Metric::Cpu, Create | Update | Steady | List | Scattered) => Self::RatioAtMost(0.33),
