@@ -8,25 +8,47 @@ use testbed::Process;
 
 use super::sample::Sample;
 
-const SAMPLE_EVERY: Duration = Duration::from_millis(20);
+#[derive(Clone, Copy, Default)]
+pub struct Cost {
+    pub elapsed: Duration,
+    /// Without the command's children. `None` if it was not seen.
+    pub peak_rss_bytes: Option<u64>,
+}
 
-/// Blocks until the command has succeeded. No other child of this process may be reaped meanwhile.
-pub fn run_timed(mut process: Process) -> Result<Sample> {
-    let (before, start, mut peak_rss_bytes) = (reaped_children()?, Instant::now(), 0);
+/// Starts the process, and blocks until it has succeeded or `is_done`.
+pub fn run_until(
+    process: &mut Process,
+    limit: Duration,
+    is_done: impl Fn(&Process) -> Result<bool>,
+) -> Result<Cost> {
+    let start = Instant::now();
+    let mut peak_rss_bytes = None;
     process.start()?;
     while process.is_running() {
-        peak_rss_bytes = process.usage().map_or(peak_rss_bytes, |usage| usage.peak_rss_bytes);
-        std::thread::sleep(SAMPLE_EVERY);
+        peak_rss_bytes = process.usage().ok().map(|usage| usage.peak_rss_bytes).or(peak_rss_bytes);
+        if is_done(process)? {
+            return Ok(Cost { elapsed: start.elapsed(), peak_rss_bytes });
+        }
+        ensure!(start.elapsed() < limit, "timed out after {limit:?}\n{}", process.log_end());
+        std::thread::sleep(Duration::from_millis(2) + start.elapsed() / 200);
     }
-    let (seconds, status) = (start.elapsed().as_secs_f64(), process.wait()?);
+    let elapsed = start.elapsed();
+    let status = process.wait()?;
     ensure!(status.success(), "the command failed ({status})\n{}", process.log_end());
+    Ok(Cost { elapsed, peak_rss_bytes })
+}
+
+/// Adds the CPU time and the reads to the cost of a command. No other child of this process may be reaped meanwhile.
+pub fn sample_of(run: impl FnOnce() -> Result<Cost>) -> Result<Sample> {
+    let before = reaped_children()?;
+    let cost = run()?;
     let after = reaped_children()?;
     Ok(Sample {
         operations: 1.0,
-        seconds,
+        seconds: cost.elapsed.as_secs_f64(),
         command_cpu_seconds: Some(after.0 - before.0),
         command_read_bytes: Some(after.1 - before.1),
-        command_rss_bytes: Some(peak_rss_bytes as f64),
+        command_rss_bytes: cost.peak_rss_bytes.map(|bytes| bytes as f64),
         ..Sample::default()
     })
 }

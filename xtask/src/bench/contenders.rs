@@ -26,7 +26,7 @@ pub struct Contenders {
     /// Use this server binary instead of building Quorate's
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Use this `quorate` for backups instead of building it
+    /// Use this `quorate` for the tasks and the backups instead of building it
     #[arg(long)]
     agent: Option<PathBuf>,
     /// Use this etcd binary instead of 3.7.4
@@ -58,12 +58,31 @@ impl Contenders {
     }
 
     pub fn etcd(&self) -> Result<Contender> {
-        etcds(self.etcd.as_deref(), "etcd")
+        let program = match &self.etcd {
+            Some(path) => path.clone(),
+            None => reference::ensure(reference::Version::V3_7_4, false)?.join("etcd"),
+        };
+        Ok(Contender { subject: Subject::Etcd, program, flags: Vec::new() })
     }
 
-    pub fn backup_tools(&self) -> Result<[Contender; 2]> {
-        let agent = ours(self.agent.as_deref(), "quorate")?;
-        Ok([agent, etcds(None, "etcdctl")?])
+    pub fn tools(&self) -> Result<Programs> {
+        let quorate = ours(self.agent.as_deref(), "quorate")?.program;
+        Ok(Programs { quorate, etcd_tools: reference::ensure(reference::Version::V3_7_4, false)? })
+    }
+}
+
+/// The tools that the tasks and the backup phases compare.
+pub struct Programs {
+    pub quorate: PathBuf,
+    /// The directory of etcdctl and etcdutl.
+    pub etcd_tools: PathBuf,
+}
+
+impl Programs {
+    /// The agent and the cron script.
+    pub fn contenders(&self) -> [Contender; 2] {
+        [(Subject::Quorate, self.quorate.clone()), (Subject::Etcd, self.etcd_tools.join("etcdctl"))]
+            .map(|(subject, program)| Contender { subject, program, flags: Vec::new() })
     }
 }
 
@@ -77,15 +96,6 @@ fn ours(named: Option<&Path>, binary: &str) -> Result<Contender> {
     let program = path::absolute(&path)?;
     ensure!(program.is_file(), "cannot find {}", path.display());
     Ok(Contender { subject: Subject::Quorate, program, flags: Vec::new() })
-}
-
-/// The binary that the user has named, or else that of etcd 3.7.4.
-fn etcds(named: Option<&Path>, name: &str) -> Result<Contender> {
-    let program = match named {
-        Some(path) => path.to_owned(),
-        None => reference::ensure(reference::Version::V3_7_4, false)?.join(name),
-    };
-    Ok(Contender { subject: Subject::Etcd, program, flags: Vec::new() })
 }
 
 /// Reverses the order in even rounds, so that neither contender always runs first.

@@ -1,8 +1,8 @@
 //! `cargo xtask bench`: the workloads of `docs/figures.md`. It compares the server with etcd under the load that
-//! Kubernetes makes, and the agent with a cron script.
+//! Kubernetes makes, the agent with a cron script, and the other tools' tasks with etcdctl.
 //!
 //! This module starts the clusters and reports the results. The Go program in `xtask/load` sends the requests through
-//! etcd's client, and reads the servers' counters.
+//! etcd's client, and reads the servers' counters. The tasks have a separate client.
 
 mod action;
 mod api_server;
@@ -24,9 +24,11 @@ mod report;
 mod round;
 mod sample;
 mod scattered;
+mod server_cases;
 mod slow_disk;
 mod statistics;
 mod target;
+mod tasks;
 
 pub use command::run;
 pub use options::Options;

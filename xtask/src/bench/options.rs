@@ -6,6 +6,7 @@ use clap::{ValueEnum, value_parser};
 
 use super::contenders::Contenders;
 use super::phase::Phase;
+use super::tasks;
 
 /// The size of the standard workload. A larger one measures the same number of operations.
 const STANDARD_OBJECTS: u32 = 40_000;
@@ -15,7 +16,7 @@ pub struct Options {
     /// Report only these phases
     #[arg(long, value_delimiter = ',')]
     only: Vec<Phase>,
-    /// Also run the replace, rolling restart, slow disk, outage, API server, backup and restore phases, and churn with any number of objects
+    /// Also run the replace, rolling restart, slow disk, outage, API server, backup and restore phases, churn with any number of objects, and the tasks
     #[arg(long, conflicts_with = "only")]
     all: bool,
     /// Number of objects of 2 to 10 kB. Above the default, churn is skipped unless it is requested
@@ -61,6 +62,8 @@ pub struct Options {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
+    pub tasks: tasks::Options,
+    #[command(flatten)]
     pub contenders: Contenders,
     /// Use this load generator instead of building xtask/load
     #[arg(long)]
@@ -69,7 +72,7 @@ pub struct Options {
 
 impl Options {
     pub fn selects(&self, phase: Phase) -> bool {
-        if !self.only.is_empty() {
+        if !self.only.is_empty() || (self.tasks.is_requested() && !self.all) {
             return self.only.contains(&phase);
         }
         match phase {
@@ -78,6 +81,10 @@ impl Options {
             Phase::Churn => self.all || self.objects <= STANDARD_OBJECTS,
             _ => self.all || !phase.compares_tools(),
         }
+    }
+
+    pub fn selects_tasks(&self) -> bool {
+        self.all || self.tasks.is_requested()
     }
 
     pub fn phases(&self) -> impl Iterator<Item = Phase> {

@@ -29,6 +29,11 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Installs versitygw if it is missing, and otherwise prints nothing.
+pub fn ensure() -> Result<()> {
+    if versitygw_dir().join("versitygw").exists() { Ok(()) } else { run(&Options::default()) }
+}
+
 fn install(dir: &Path) -> Result<()> {
     let work = tempfile::tempdir()?;
     let mut install = reference::go_command(work.path(), "install")?;

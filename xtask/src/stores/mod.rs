@@ -2,4 +2,4 @@
 
 mod command;
 
-pub use command::{Options, run};
+pub use command::{Options, ensure, run};

@@ -9,6 +9,10 @@ const TINY: [&str; 5] = ["--rounds=1", "--objects=600", "--updates=200", "--seco
 
 /// Returns the medians of `cargo xtask bench`.
 fn bench(arguments: &[&str]) -> Vec<Value> {
+    report("medians", arguments)
+}
+
+fn report(part: &str, arguments: &[&str]) -> Vec<Value> {
     let temporary = tempfile::tempdir().expect("create a directory");
     let mut command = Command::new(crate::XTASK);
     command.args(["bench", "--skip-etcd", &crate::server_flag()]).args(TINY).args(arguments);
@@ -17,7 +21,7 @@ fn bench(arguments: &[&str]) -> Vec<Value> {
     let left: Vec<_> = temporary.path().read_dir().expect("list the directory").collect();
     assert!(left.is_empty(), "left behind: {left:?}");
     let mut report: Value = serde_json::from_str(&output).expect("parse the report");
-    serde_json::from_value(report["medians"].take()).expect("read the report")
+    serde_json::from_value(report[part].take()).expect("read the report")
 }
 
 fn value(medians: &[Value], phase: &str, metric: &str) -> f64 {
@@ -107,5 +111,18 @@ fn the_agent_and_the_script_back_up_and_restore() {
         assert!(value_of(subject, &medians, "backup", "command_cpu") > 0.0, "{subject}");
         assert!(value_of(subject, &medians, "backup", "stored") > 1.0, "{subject}");
         assert!(value_of(subject, &medians, "restore-deltas", "command_read") > 8.0, "{subject}");
+    }
+}
+
+/// The command fails if any task fails its check.
+#[test]
+#[ignore = "long"]
+fn the_tasks_and_their_peers_succeed() {
+    let agent = format!("--agent={}", testbed::programs::quorate().display());
+    let rows = report("tasks", &["--tasks", "--size=tiny", "--seed=7", &agent]);
+    assert!(rows.iter().any(|row| row["task"] == "restore-keys"));
+    for row in &rows {
+        assert!(row["quorate"]["medians"]["members_rss_mb"].as_f64() > Some(1.0), "{row}");
+        assert!(row["peer"]["medians"]["p99_ms"].as_f64() > Some(0.0), "{row}");
     }
 }
