@@ -130,3 +130,20 @@ async fn five_members_need_two_hashes_and_a_corrupt_one_stays_reported() {
     let proof = lab.back_up(&[0, 0, 1, 1, 1]).await;
     assert_eq!(proof["answers"][0]["outcome"], "different");
 }
+
+/// Only a member that has never read its new data seems cold, so this needs no eviction.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_cold_member_streams_its_database_before_it_hashes() {
+    let lab = Lab::start(3).await;
+    put_many(&lab.cluster.client().await, "large", 128, 1 << 20).await;
+    // The first hash warms one follower. The other is then the source, whichever has the higher revision.
+    for n_snapshots in [2, 1, 1] {
+        let before = requests(&lab.cluster).await;
+        let manifest = Agent::with_directory(lab.store.path()).at(&lab.cluster).back_up().await;
+        assert_eq!(manifest["proof"]["verdict"], "confirmed");
+        let after = requests(&lab.cluster).await;
+        let n_new = |kind| (0..3).map(|n| after[n][kind] - before[n][kind]).sum::<u32>();
+        assert_eq!([0, 1].map(n_new), [n_snapshots, 1]);
+    }
+}

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::connect::connect;
 use super::survey::{MemberState, StatusSurvey};
-use crate::format::manifest::{HashAnswer, HashOutcome, Proof, Verdict};
+use crate::format::manifest::{HashAnswer, HashOutcome, Manifest, Proof, Verdict};
 use crate::snapshot::{SnapshotContent, blocking, file_error, hash_after_compaction};
 
 /// Timeout of one member's HashKV, which reads its whole key space.
@@ -52,6 +52,15 @@ pub(crate) fn voters<'a>(
     let mut voters = Vec::from_iter(others);
     voters.sort_by_key(|state| (!suspects.contains(&state.member_id), state.is_leader));
     voters
+}
+
+/// The first of the `voters`, which make a majority with the file if they agree.
+pub(super) fn needed<'a, 'b>(
+    survey: &StatusSurvey,
+    voters: &'a [&'b MemberState],
+) -> &'a [&'b MemberState] {
+    let n_needed = (survey.n_voters() / 2).max(1);
+    &voters[..n_needed.min(voters.len())]
 }
 
 /// Asks for the HashKV at a revision, and with a compact revision, that the file has.
@@ -94,8 +103,7 @@ async fn request_hash(
 impl CrossCheck<'_> {
     /// `first` is the answer of the first of the `voters`, if it was asked while the file was checked.
     pub(crate) async fn run(&self, voters: &[&MemberState], mut first: Option<Hashed>) -> Proof {
-        let StatusSurvey { silent, members, .. } = self.survey;
-        let n_voters = members.iter().filter(|member| !member.is_learner).count();
+        let n_voters = self.survey.n_voters();
         let revisions = (self.content.revision, self.content.compact_revision);
         let mut answers = Vec::new();
         for state in voters {
@@ -108,7 +116,7 @@ impl CrossCheck<'_> {
                 break;
             }
         }
-        answers.extend(silent.iter().map(|(endpoint, reason)| HashAnswer {
+        answers.extend(self.survey.silent.iter().map(|(endpoint, reason)| HashAnswer {
             endpoint: endpoint.clone(),
             detail: Some(reason.clone()),
             ..HashAnswer::default()
@@ -189,6 +197,34 @@ pub async fn hash_at(
         }
     }
     member.hash_kv(revision).await
+}
+
+pub(super) fn report_proof(manifest: &Manifest) {
+    let proof = &manifest.proof;
+    match proof.verdict {
+        Verdict::Confirmed => {}
+        // A single-node cluster has no other member to ask.
+        Verdict::Unconfirmed if manifest.members.len() == 1 => {}
+        // A gRPC proxy hides the members.
+        Verdict::Unconfirmed if manifest.source.member_id.is_empty() => {}
+        Verdict::Unconfirmed => tracing::warn!(
+            answers = proof.answers.len(),
+            "no other member could confirm the snapshot's content"
+        ),
+        Verdict::Disputed => tracing::error!(
+            revision = manifest.snapshot.revision,
+            source = %manifest.source.endpoint,
+            answers = ?proof.answers,
+            "other members have different data at this revision: this snapshot is not a valid backup"
+        ),
+    }
+    for member in manifest.contradicting() {
+        tracing::error!(
+            endpoint = %member.endpoint,
+            member = %member.member_id,
+            "this member's data is corrupt: it differs from the majority. Remove the member, move its data directory aside, and add it again"
+        );
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod digest;
 pub mod import;
 pub mod included;
 pub mod local_member;
+mod page_cache;
 mod pipeline;
 mod poll;
 mod position;

@@ -11,7 +11,8 @@ use jiff::Timestamp;
 use quorate_client::{Client, MaintenanceClient, MemberError};
 
 use super::connect::connect_source;
-use super::cross_check::{CrossCheck, ask, voters};
+use super::cross_check::{CrossCheck, ask, report_proof, voters};
+use super::page_cache::{cold_members, warming};
 use super::proxy::await_members;
 use super::quorum::{Quorum, confirmed_revision};
 use super::seal::{Provenance, seal};
@@ -25,7 +26,7 @@ use crate::catalogue::Catalogue;
 use crate::catalogue::succession::live_clusters;
 use crate::cluster_policy::admit;
 use crate::error::{BackupError, Result};
-use crate::format::manifest::{Manifest, Verdict};
+use crate::format::manifest::Manifest;
 use crate::format::packing::{Compression, Packing};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{cluster_of, selector};
@@ -97,8 +98,11 @@ async fn run(
     let survey = StatusSurvey::make(client).await?;
     // Read the catalogue before taking the snapshot. Otherwise another agent could store a newer backup in between, and
     // the cluster would appear to have gone back to an earlier revision.
-    let (catalogue, installation) =
-        tokio::join!(Catalogue::read(store), local_member::describe(&survey));
+    let (catalogue, installation, cold) = tokio::join!(
+        Catalogue::read(store),
+        local_member::describe(&survey),
+        Box::pin(cold_members(client, &survey))
+    );
     let catalogue = catalogue?;
     Box::pin(check_store(store, &catalogue, &survey, options)).await?;
     let v2_keys =
@@ -106,13 +110,14 @@ async fn run(
     let context = Context {
         client,
         survey: &survey,
+        cold: &cold,
         store,
         catalogue: &catalogue,
         options,
         watch_link,
         quorum,
     };
-    let selection = rank(&survey.states);
+    let selection = rank(&survey.states, &cold);
     for (endpoint, reason) in &selection.excluded {
         tracing::info!(%endpoint, reason, "member not used");
     }
@@ -125,15 +130,9 @@ async fn run(
         match context.take_from(state, &suspects, &file, started_at).await {
             Ok((manifest, placement, object)) if manifest.is_valid_backup() => {
                 let manifest = Manifest { included, installation, v2_keys, ..manifest };
-                return upload_to_stores(
-                    manifest,
-                    placement,
-                    store,
-                    &object,
-                    options,
-                    spool.path(),
-                )
-                .await;
+                let uploading =
+                    upload_to_stores(manifest, placement, store, &object, options, spool.path());
+                return tokio::join!(uploading, remove_unless_needed(file, &object)).0;
             }
             Ok(taken) => {
                 suspects.push(state.member_id);
@@ -155,6 +154,13 @@ async fn run(
     }
     let Some((manifest, placement, object)) = last_disputed else { return Err(last_error) };
     upload_to_stores(manifest, placement, store, &object, options, spool.path()).await
+}
+
+/// Removing a large file takes a while, which the upload can hide. If it fails, dropping the spool tries again.
+async fn remove_unless_needed(file: PathBuf, object: &Packed) {
+    if file != object.file {
+        let _ = tokio::fs::remove_file(file).await;
+    }
 }
 
 async fn check_store(
@@ -197,6 +203,7 @@ pub fn disputed(manifest: &Manifest) -> BackupError {
 struct Context<'a> {
     client: &'a Client,
     survey: &'a StatusSurvey,
+    cold: &'a [u64],
     store: &'a dyn SnapshotStore,
     catalogue: &'a Catalogue,
     options: &'a BackupOptions,
@@ -238,7 +245,7 @@ impl Context<'_> {
         file: &Path,
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement, Packed)> {
-        let Self { client, survey, store, catalogue, options, watch_link, quorum } = *self;
+        let Self { client, survey, cold, store, catalogue, options, watch_link, quorum } = *self;
         self.require_space(state, file.parent().unwrap_or(file))?;
         let attempt_started = tokio::time::Instant::now();
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
@@ -250,8 +257,9 @@ impl Context<'_> {
         })?;
         let confirmed = confirmed_revision(&kv, survey, state, quorum).await?;
         let revision_min = confirmed.unwrap_or_default().max(state.revision);
-        let streamed = stream_from(&source, state, revision_min, file, &options.packing).await?;
         let voters = voters(survey, Some(state.member_id), suspects);
+        let streaming = stream_from(&source, state, revision_min, file, &options.packing);
+        let streamed = warming(client, survey, (&voters, cold), streaming).await?;
         let first = voters.first().zip(outline(file).ok()).map(|(voter, outline)| {
             ask(client, survey, voter, (outline.revision, outline.compact_revision))
         });
@@ -461,32 +469,4 @@ fn reject_stale(state: &MemberState, revision: i64, revision_min: i64) -> Result
         "snapshot of {} ends at revision {revision}, the member had {revision_min} before",
         state.endpoint
     )))
-}
-
-fn report_proof(manifest: &Manifest) {
-    let proof = &manifest.proof;
-    match proof.verdict {
-        Verdict::Confirmed => {}
-        // A single-node cluster has no other member to ask.
-        Verdict::Unconfirmed if manifest.members.len() == 1 => {}
-        // A gRPC proxy hides the members.
-        Verdict::Unconfirmed if manifest.source.member_id.is_empty() => {}
-        Verdict::Unconfirmed => tracing::warn!(
-            answers = proof.answers.len(),
-            "no other member could confirm the snapshot's content"
-        ),
-        Verdict::Disputed => tracing::error!(
-            revision = manifest.snapshot.revision,
-            source = %manifest.source.endpoint,
-            answers = ?proof.answers,
-            "other members have different data at this revision: this snapshot is not a valid backup"
-        ),
-    }
-    for member in manifest.contradicting() {
-        tracing::error!(
-            endpoint = %member.endpoint,
-            member = %member.member_id,
-            "this member's data is corrupt: it differs from the majority. Remove the member, move its data directory aside, and add it again"
-        );
-    }
 }

@@ -1,7 +1,8 @@
 //! Ranks the members as snapshot sources, as a pure function of the survey.
 //!
 //! Learners and members with a CORRUPT alarm are excluded. The ranking prefers members that have caught up, then those
-//! that have a leader, then followers over the leader, then the highest revision.
+//! that have a leader, then followers over the leader, then those with a cold page cache, then the highest revision.
+//! A cold member streams a snapshot at full speed, but is slow to hash one.
 
 use super::survey::MemberState;
 
@@ -19,8 +20,8 @@ pub struct Selection {
     pub excluded: Vec<(String, &'static str)>,
 }
 
-/// Ranks members. Ties keep the order of the endpoints.
-pub fn rank(states: &[MemberState]) -> Selection {
+/// Ranks members. Ties keep the order of the endpoints. `cold` has member IDs.
+pub fn rank(states: &[MemberState], cold: &[u64]) -> Selection {
     let mut selection = Selection::default();
     let most_applied = states.iter().map(|state| state.applied_index).max().unwrap_or(0);
     for state in states {
@@ -34,7 +35,9 @@ pub fn rank(states: &[MemberState]) -> Selection {
     }
     selection.ranked.sort_by_key(|state| {
         let lags = most_applied - state.applied_index > LAG_ENTRIES_MAX;
-        (lags, !state.has_leader, state.is_leader, std::cmp::Reverse(state.revision))
+        // Without a leader, only the revision shows which member has lost least.
+        let is_cold = state.has_leader && cold.contains(&state.member_id);
+        (lags, !state.has_leader, state.is_leader, !is_cold, std::cmp::Reverse(state.revision))
     });
     selection
 }
@@ -51,7 +54,7 @@ mod tests {
     use super::*;
 
     fn order(states: &[MemberState]) -> Vec<String> {
-        rank(states).ranked.into_iter().map(|state| state.endpoint).collect()
+        rank(states, &[]).ranked.into_iter().map(|state| state.endpoint).collect()
     }
 
     #[test]
@@ -65,6 +68,7 @@ mod tests {
         ];
         assert_eq!(order(&states), ["newer", "older", "leader", "alone", "lags"]);
         assert_eq!(order(&states[2..3]), ["alone"], "a survivor without quorum can be backed up");
+        assert_eq!(rank(&states, &[49_990, 40_000]).ranked[0].endpoint, "older");
     }
 
     /// Learners and corrupt members are never used, even if no other member is available.
@@ -72,7 +76,7 @@ mod tests {
     fn learners_and_corrupt_members_are_excluded() {
         let learner = MemberState { is_learner: true, ..MemberState::follower("learner", 5, 5) };
         let corrupt = MemberState { is_corrupt: true, ..MemberState::follower("corrupt", 5, 5) };
-        let selection = rank(&[learner, corrupt]);
+        let selection = rank(&[learner, corrupt], &[]);
         assert!(selection.ranked.is_empty());
         assert_eq!(selection.excluded.len(), 2);
     }

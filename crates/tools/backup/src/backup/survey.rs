@@ -77,6 +77,10 @@ pub struct StatusSurvey {
 }
 
 impl StatusSurvey {
+    pub fn n_voters(&self) -> usize {
+        self.members.iter().filter(|member| !member.is_learner).count()
+    }
+
     /// The member with this id, as the member list names it.
     pub fn member(&self, id: u64) -> Option<&MemberFacts> {
         let id = MemberId(id).to_string();

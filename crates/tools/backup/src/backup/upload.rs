@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use futures::future::OptionFuture;
+
 use crate::backup::included;
 use crate::error::{BackupError, Result};
 use crate::format::manifest::{Manifest, SnapshotFacts};
@@ -65,17 +67,16 @@ pub async fn upload(
     let facts =
         ObjectFacts { size: snapshot.object_bytes(), sha256: snapshot.object_sha256().to_owned() };
     store.put_file(&snapshot.object, file, &facts).await?;
-    check_stored(store, snapshot).await?;
-    if read_back == ReadBack::Full {
-        let found = checksum.of_object(store, &snapshot.object).await?;
-        if found != *checksum {
-            let name = &snapshot.object;
-            return Err(BackupError::damaged(format!(
-                "{name} reads back with {found}, but was sent with {checksum}"
-            )));
-        }
+    let name = &snapshot.object;
+    let reading = (read_back == ReadBack::Full).then(|| checksum.of_object(store, name));
+    let (stored, found) = tokio::join!(check_stored(store, snapshot), OptionFuture::from(reading));
+    stored?;
+    match found.transpose()? {
+        Some(found) if found != *checksum => Err(BackupError::damaged(format!(
+            "{name} reads back with {found}, but was sent with {checksum}"
+        ))),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Copies a backup between stores without unpacking it.
