@@ -1,5 +1,7 @@
 //! Carries out restore plans: downloads the base, applies the deltas, and plans again without any object that turns out to be unusable.
 
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -9,6 +11,7 @@ use quorate_advice::{Hint, Place};
 use quorate_etcd_files::datadir::{FreePages, Verified};
 use quorate_files::durable::create_private_dir;
 use quorate_proto::mvccpb::Event;
+use tokio::task::JoinHandle;
 
 use super::approximations::{UnknownLeases, auth_warning};
 use super::key_loss;
@@ -249,6 +252,8 @@ async fn execute(
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
     let mut deltas = read_deltas(request.store, &plan.deltas);
     let mut content = deltas.during(Box::pin(fetch_base(attempts, plan, &file, purpose))).await?;
+    let needs_sync = keeps_base(plan, purpose) && !plan.deltas.is_empty();
+    let syncing = needs_sync.then(|| start_sync(&file)).transpose()?;
     let (mut replay, auth_revision) = {
         let history = SnapshotHistory::open(&file, &content)?;
         (Replay::new(plan, &history)?, history.auth_revision()?)
@@ -275,6 +280,10 @@ async fn execute(
             base.alarms.clear();
         }
         content = write_rows(rows, base.clone(), &file, purpose).await?;
+    }
+    if let Some(syncing) = syncing {
+        let synced = syncing.await.map_err(|_| BackupError::Cancelled)?;
+        synced.map_err(BackupError::io("sync", &file))?;
     }
     let mut warnings = Vec::from_iter(recording_gap(catalogue, plan, &replay));
     let may_be_outdated = !warnings.is_empty();
@@ -314,11 +323,20 @@ async fn download_base(
     if purpose == Purpose::Drill || catalogue.quarantine_reason(&plan.base.id).is_some() {
         return fetch_verified(store, snapshot, file, request.keys).await;
     }
-    let usage = match purpose {
-        Purpose::DataDir | Purpose::SnapshotFile if !plan.sizes().is_rewritten => Use::Keep,
-        _ => Use::Read,
-    };
+    let is_final = keeps_base(plan, purpose) && plan.deltas.is_empty();
+    let usage = if is_final { Use::Keep } else { Use::Read };
     fetch_hashed(store, snapshot, file, request.keys, usage).await
+}
+
+/// Whether the downloaded file becomes the result, and so must reach the disk.
+fn keeps_base(plan: &Plan, purpose: Purpose) -> bool {
+    matches!(purpose, Purpose::DataDir | Purpose::SnapshotFile) && !plan.sizes().is_rewritten
+}
+
+/// Syncs the base backup while the deltas are applied, which leaves only their pages for the last sync.
+fn start_sync(file: &Path) -> Result<JoinHandle<io::Result<()>>> {
+    let file = File::open(file).map_err(BackupError::io("open", file))?;
+    Ok(tokio::task::spawn_blocking(move || file.sync_data()))
 }
 
 /// Passes the events that a restore needs from one delta object to `apply`, and returns whether the target is reached.
