@@ -14,6 +14,7 @@ mod cross_check;
 mod damaged_survivor;
 mod defrag;
 mod disaster;
+mod distant_store;
 mod drill;
 mod election;
 mod health;

@@ -1,13 +1,15 @@
 //! A real S3 server (`s3s-fs`) on loopback that verifies signatures and checksums, and can inject faults.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper::service::service_fn;
-use hyper::{Response, StatusCode};
+use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use quorate_backup::store::S3Options;
@@ -35,7 +37,14 @@ pub enum Fault {
     Flaky,
     /// Every write is answered by 403.
     AllWritesRefused,
+    /// The deletion of every tenth manifest is answered by 403.
+    SomeManifestsStay,
+    /// Every request waits, and is counted meanwhile.
+    Distant,
 }
+
+/// For each method, how many requests wait, and the most that have waited at once.
+type InFlight = Mutex<HashMap<Method, (usize, usize)>>;
 
 /// The current fault, and how many requests it has counted.
 type Faults = Mutex<(Fault, u32)>;
@@ -45,6 +54,7 @@ pub struct S3Server {
     pub url: String,
     root: TempDir,
     faults: Arc<Faults>,
+    in_flight: Arc<InFlight>,
 }
 
 /// The environment variables with the credentials that all test S3 servers accept.
@@ -85,8 +95,9 @@ impl S3Server {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
         let faults = Arc::new(Mutex::new((Fault::None, 0)));
-        tokio::spawn(serve(listener, service, Arc::clone(&faults)));
-        Self { url, root, faults }
+        let in_flight = Arc::default();
+        tokio::spawn(serve(listener, service, Arc::clone(&faults), Arc::clone(&in_flight)));
+        Self { url, root, faults, in_flight }
     }
 
     /// Store URL of a prefix.
@@ -99,19 +110,35 @@ impl S3Server {
         *self.faults.lock().expect("the lock") = (fault, 0);
     }
 
+    /// The most requests that [`Fault::Distant`] has delayed at once since the last call.
+    pub fn take_most_in_flight(&self, method: &Method) -> usize {
+        let all = std::mem::take(&mut *self.in_flight.lock().expect("the lock"));
+        all.get(method).map_or(0, |(_, most)| *most)
+    }
+
     /// The file that holds an object.
     pub fn object_path(&self, key: &str) -> PathBuf {
         self.root.path().join(BUCKET).join(key)
     }
 }
 
-async fn serve(listener: TcpListener, service: S3Service, faults: Arc<Faults>) {
+async fn serve(
+    listener: TcpListener,
+    service: S3Service,
+    faults: Arc<Faults>,
+    in_flight: Arc<InFlight>,
+) {
     while let Ok((socket, _)) = listener.accept().await {
         let (service, faults) = (service.clone(), Arc::clone(&faults));
+        let in_flight = Arc::clone(&in_flight);
         tokio::spawn(async move {
-            let answer = service_fn(move |request| {
+            let answer = service_fn(move |request: hyper::Request<_>| {
                 let (service, faults) = (service.clone(), Arc::clone(&faults));
+                let in_flight = Arc::clone(&in_flight);
                 async move {
+                    if faults.lock().expect("the lock").0 == Fault::Distant {
+                        delay(&in_flight, request.method().clone()).await;
+                    }
                     if let Some(status) = fault(&faults, &request) {
                         // Drain the request body first. Otherwise the client would see a broken connection
                         // instead of the error response.
@@ -130,15 +157,33 @@ async fn serve(listener: TcpListener, service: S3Service, faults: Arc<Faults>) {
     }
 }
 
+async fn delay(in_flight: &InFlight, method: Method) {
+    let count = |change| {
+        let mut all = in_flight.lock().expect("the lock");
+        let (now, most) = all.entry(method.clone()).or_default();
+        *now = now.saturating_add_signed(change);
+        *most = (*most).max(*now);
+    };
+    count(1);
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    count(-1);
+}
+
 fn fault(faults: &Faults, request: &hyper::Request<hyper::body::Incoming>) -> Option<StatusCode> {
     let (fault, n_counted) = &mut *faults.lock().expect("the lock");
-    let is_write = request.method() == hyper::Method::PUT;
+    let is_write = request.method() == Method::PUT;
+    let deletes_manifest =
+        request.method() == Method::DELETE && request.uri().path().ends_with(".manifest.json");
     match fault {
         Fault::WritesRefused if is_write => {
             *n_counted += 1;
             (*n_counted > 1).then_some(StatusCode::FORBIDDEN)
         }
         Fault::AllWritesRefused if is_write => Some(StatusCode::FORBIDDEN),
+        Fault::SomeManifestsStay if deletes_manifest => {
+            *n_counted += 1;
+            n_counted.is_multiple_of(10).then_some(StatusCode::FORBIDDEN)
+        }
         Fault::Flaky => {
             *n_counted += 1;
             (*n_counted % 3 == 2).then_some(StatusCode::SERVICE_UNAVAILABLE)
