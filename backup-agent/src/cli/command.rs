@@ -66,7 +66,7 @@ pub enum Command {
     Backup(BackupCommand),
     /// Show when keys were changed or deleted, and how to undo it
     ///
-    /// The list has the newest change first. It reaches up to the newest state in the store, or at the one under "State to read".
+    /// The list has the newest change first. It reaches up to the newest state in the store, or to the one under "State to read".
     History(HistoryCommand),
     /// Write keys from an earlier state into the live cluster
     ///

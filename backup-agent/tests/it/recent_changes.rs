@@ -80,7 +80,7 @@ async fn the_newest_changes_are_listed_before_a_large_backup_is_read() {
     stage.store.wait_for_backups(1).await;
     delete_prefix(&stage.client, "/app/old/").await;
     for _ in 0..10 {
-        stage.store.wait_recorded(put(&stage.client, "/other", "x").await).await;
+        stage.store.wait_recorded(put_many(&stage.client, "/large/small", 2, 1).await).await;
     }
     stage.assign("/app/a=2").await;
     delete_prefix(&stage.client, "/app/new/").await;

@@ -43,7 +43,7 @@ pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<De
 /// The revision of the key's last change after `after`, if that is a deletion.
 async fn last_deletion(member: &Client, key: &[u8], after: i64) -> Result<Option<i64>, Error> {
     let selection = Selection::key(key.to_vec().into());
-    let view = View::Live(LiveView::pin(member, &selection).await?);
+    let view = View::Live(LiveView::best_effort(member, &selection).await?);
     let note = |last: &mut Option<i64>, change: Change<'_>| {
         *last = (change.kind == ChangeKind::Deleted).then_some(change.revision);
     };

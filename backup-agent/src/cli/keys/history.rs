@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::argument::KeyArgument;
 use super::display::with_key;
 use super::namespace::{deletion_ranges, starts_intact};
-use super::source::{Query, Source, SourceFlags};
+use super::source::{Facts, Query, Source, SourceFlags};
 use super::undo::{Undo, absolute};
 use crate::cli::print;
 use crate::cli::selection::parse_time;
@@ -154,6 +154,7 @@ impl HistoryCommand {
                 None => self.since.unwrap_or_else(default_since),
             },
             since: self.since,
+            until: i64::MAX,
             limit: self.limit,
             groups_revisions: !self.by_revision,
             stage: None,
@@ -185,22 +186,29 @@ impl HistoryCommand {
         listing: &mut Listing,
         context: &Context,
     ) -> Result<Source> {
-        let mut stage = (!context.ui.is_json()).then_some(0);
+        let mut query = Query { stage: (!context.ui.is_json()).then_some(0), ..query };
+        let mut first: Option<Facts> = None;
         loop {
-            let query = Query { stage, ..query };
-            let source =
-                self.source_flags.open_history(&self.source_flags.point, query, context).await?;
-            let is_usable = match query.namespace {
-                Some(namespace) => starts_intact(&source, namespace).await?,
-                None => true,
-            };
-            if is_usable {
-                self.prepend_window(&source, listing, context).await?;
-                if !listing.is_preview || listing.events.len() >= self.limit {
-                    return Ok(source);
-                }
+            let point = &self.source_flags.point;
+            let mut source = self.source_flags.open_history(point, query, context).await?;
+            query.stage = query.stage.map(|stage| stage + 1);
+            if let Some(namespace) = query.namespace
+                && !starts_intact(&source, namespace).await?
+            {
+                continue;
             }
-            stage = stage.map(|stage| stage + 1);
+            // The store grows meanwhile, but the list starts where it was first printed.
+            let facts = first.get_or_insert_with(|| source.facts.clone());
+            if facts.timeline != source.facts.timeline {
+                let what = "the cluster began a new timeline while its history was being read";
+                return Err(BackupError::refused(what, "Run the command again."));
+            }
+            query.until = facts.revision;
+            self.prepend_window(&source, listing, context).await?;
+            if !listing.is_preview || listing.events.len() >= self.limit {
+                source.facts = facts.clone();
+                return Ok(source);
+            }
         }
     }
 

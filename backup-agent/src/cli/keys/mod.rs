@@ -13,6 +13,7 @@ mod export;
 mod history;
 mod list;
 mod namespace;
+mod neighbours;
 mod recent;
 mod restore;
 mod restore_report;

@@ -118,6 +118,7 @@ impl Search<'_> {
             namespace: self.namespace.as_ref(),
             reach: Timestamp::now() - DEFAULT_REACH,
             since: None,
+            until: i64::MAX,
             limit: EVENTS_MAX,
             groups_revisions: true,
             stage: None,
@@ -156,7 +157,8 @@ impl Search<'_> {
                 query.stage = None;
                 continue;
             }
-            let mut newest = merge(older, recent.to_vec());
+            // The cluster comes first, because the backup that a restore from the store needs has not been checked.
+            let mut newest = merge(recent.to_vec(), older);
             newest.retain(|found| *found.revisions.start() > source.history.complete_after);
             if newest.len() > n_offered && self.is_intact_before(&source, live).await? {
                 n_offered = newest.len();

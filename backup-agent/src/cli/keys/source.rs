@@ -4,9 +4,10 @@
 //! In a store, a timeline is one line of a cluster's history; a rollback, for example, starts a new one. A restore window
 //! is a backup and the deltas that follow it without a missing revision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use clap::Args;
 use jiff::Timestamp;
@@ -17,7 +18,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
-use quorate_backup::resolve::{Listing, Request, Target, find_backup, open_view, resolve, windows};
+use quorate_backup::resolve::{Listing, Request, Target, find_backup, open_view, resolve};
 use quorate_backup::snapshot::blocking;
 use quorate_backup::system::spool::Spool;
 use quorate_context::Context;
@@ -26,6 +27,7 @@ use quorate_keyspace::{Entry, FileView, LiveView, Namespace, Selection, View};
 use quorate_kubernetes::EncryptionConfig;
 use serde::Serialize;
 
+use super::neighbours::{earlier_window, older_backup, previous_timeline, scope_of};
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::print;
 use crate::cli::scope::NamedCluster;
@@ -45,6 +47,9 @@ pub struct SourceFlags {
     pub store: OptionalStoreFlags,
     #[arg(skip)]
     pub named: NamedCluster,
+    /// The warnings so far, because each stage of a history repeats them.
+    #[arg(skip)]
+    pub logged: Mutex<HashSet<String>>,
 }
 
 /// With nothing set, this is the newest state in the store.
@@ -85,6 +90,8 @@ pub struct Query<'a> {
     pub reach: Timestamp,
     /// Earlier changes are not listed.
     pub since: Option<Timestamp>,
+    /// Later revisions are not listed.
+    pub until: i64,
     pub limit: usize,
     pub groups_revisions: bool,
     /// A long history is read in stages, from 0 on, each of which reaches further back. `None` reads all at once.
@@ -95,7 +102,7 @@ impl Query<'_> {
     fn options(&self, point: &Point, after: i64) -> history::Options {
         history::Options {
             after,
-            until: point.revision.unwrap_or(i64::MAX),
+            until: point.revision.unwrap_or(i64::MAX).min(self.until),
             since_ms: self.since.map(Timestamp::as_millisecond),
             limit: self.limit,
             groups_revisions: self.groups_revisions,
@@ -160,7 +167,7 @@ pub struct Source {
 }
 
 /// What was read, for the operator.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Facts {
     pub revision: i64,
     pub timeline: Option<String>,
@@ -291,9 +298,11 @@ impl SourceFlags {
             source.view = source.view.at(revision)?;
             (source.facts.revision, source.facts.as_of) = (revision, None);
         }
-        // A later stage has the warnings of the first.
-        if reach.query.and_then(|query| query.stage).unwrap_or(0) == 0 {
-            source.facts.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        for warning in &source.facts.warnings {
+            if logged.insert(warning.clone()) {
+                tracing::warn!("{warning}");
+            }
         }
         Ok(source)
     }
@@ -347,11 +356,6 @@ impl SourceFlags {
         };
         viewed.warnings.extend(viewed.base.import_warning().map(Into::into));
         let timeline = viewed.base.cluster_id.as_str();
-        let related = catalogue.related_timelines(timeline).into_iter();
-        let unbroken = catalogue.unbroken_timelines(timeline);
-        let previous_timeline =
-            related.take_while(|name| !unbroken.contains(name)).last().map(selector);
-        let scope = scope_of(&catalogue, timeline, point);
         let warnings = viewed.warnings.iter().map(|warning| warning.render(&context.place));
         let facts = Facts {
             revision: viewed.view.revision(),
@@ -370,11 +374,11 @@ impl SourceFlags {
             shortfall: viewed.shortfall,
             may_be_outdated: viewed.may_be_outdated,
             times: viewed.times,
-            scope: Some(scope),
+            scope: Some(scope_of(&catalogue, timeline, point)),
             earlier: reach
                 .query
                 .and_then(|query| earlier_window(&catalogue, &viewed.base, query.reach)),
-            previous_timeline,
+            previous_timeline: previous_timeline(&catalogue, timeline),
             before_changes: viewed.before_changes,
             older_backup: older_backup(&catalogue, &viewed.base),
             ..Source::new(View::File(viewed.view), Some(spool))
@@ -446,44 +450,6 @@ impl Source {
         let progress = quorate_keyspace::Progress::labelled("reading keys");
         Ok(self.view.entries(selection, &progress).await?)
     }
-}
-
-/// The end of the restore window before `base`, if the history back to `since` reaches into that window.
-fn earlier_window(catalogue: &Catalogue, base: &Manifest, since: Timestamp) -> Option<Point> {
-    let (timeline, revision) = (&base.cluster_id, base.snapshot.revision);
-    let timelines = catalogue.unbroken_timelines(timeline).into_iter();
-    let mut newest_first = timelines.flat_map(|name| windows(catalogue, name).into_iter().rev());
-    let window = newest_first.find(|window| {
-        let is_separate = window.to < revision || window.cluster_id != *timeline;
-        window.has_deltas && window.from < revision && is_separate
-    })?;
-    (base.captured_at() > since && window.until >= since).then(|| Point {
-        revision: Some(window.to.min(revision)),
-        cluster_id: Some(selector(&window.cluster_id)),
-        ..Point::default()
-    })
-}
-
-/// The `--cluster-id` that selects other revisions of the source's history.
-///
-/// Timelines share a series if they were split only because continuity could not be verified. If this timeline is in the
-/// current one's series, other revisions may lie in any of them, so the scope is the whole cluster, unless keys were lost
-/// or the operator has named this timeline.
-fn scope_of(catalogue: &Catalogue, timeline: &str, point: &Point) -> String {
-    let current = catalogue.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
-    let series_has_several_timelines = catalogue.series(current) != current;
-    let spans_timelines = series_has_several_timelines
-        && catalogue.series(current) == catalogue.series(timeline)
-        && catalogue.key_loss(current).is_none()
-        && point.cluster_id != Some(selector(timeline));
-    if spans_timelines { cluster_of(timeline).to_owned() } else { selector(timeline) }
-}
-
-fn older_backup(catalogue: &Catalogue, base: &Manifest) -> Option<BackupId> {
-    let timelines = catalogue.unbroken_timelines(&base.cluster_id).into_iter();
-    let backups = timelines.flat_map(|name| catalogue.valid_backups(Some(name)));
-    let older = backups.filter(|backup| backup.snapshot.revision < base.snapshot.revision);
-    older.max_by_key(|backup| backup.snapshot.revision).map(|backup| backup.id.clone())
 }
 
 /// A plain snapshot is read in place. Any other file is unpacked into `scratch` first.

@@ -111,6 +111,7 @@ impl Dialogue<'_> {
         }
         let store = store.ok_or_else(RecoveryError::no_store)?;
         let source = SourceFlags {
+            logged: Default::default(),
             encryption_config: None,
             point: point(options),
             spool_dir,

@@ -163,7 +163,9 @@ impl Reader {
         // Later changes are listed even if a clock has jumped back.
         self.options.since_ms = None;
         let change = Change::of(kv, kv.mod_revision);
-        self.unlisted_ms.take_if(|last| seen.at_ms - *last > GROUP_GAP_MS);
+        // A backup has no times, so its last deletion forms a group by revision.
+        let is_far = change.revision - self.options.after > GROUP_GAP_REVISIONS;
+        self.unlisted_ms.take_if(|last| is_far && seen.at_ms - *last > GROUP_GAP_MS);
         let Some(last) = &mut self.unlisted_ms else { return self.add(change, Some(seen)) };
         if change.kind == ChangeKind::Deleted {
             *last = seen.at_ms;
@@ -283,13 +285,15 @@ mod tests {
         let options =
             Options { after: 1, until: i64::MAX, since_ms: None, limit: 9, groups_revisions: true };
         let mut reader = Reader::after_unread(options, 0);
-        for (mod_revision, at_ms) in [(2, 1500), (3, 3000), (4, 6000), (5, 7000)] {
+        for (mod_revision, at_ms) in
+            [(2, 1500), (3, 9000), (20, 10_000), (21, 13_000), (22, 14_000)]
+        {
             let deletion = KeyValue { key: "a".into(), mod_revision, ..KeyValue::default() };
             reader.push(&deletion, Seen { at_ms, is_late: false });
         }
         let history = reader.finish();
         let listed = history.all.events().map(|event| (event.first_revision, event.keys));
-        assert_eq!((history.complete_after, Vec::from_iter(listed)), (3, vec![(4, 2)]));
+        assert_eq!((history.complete_after, Vec::from_iter(listed)), (20, vec![(21, 2)]));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use futures::FutureExt;
 use quorate_client::{Client, ClientError, WatchOptions, Watcher, from_key_end};
 use quorate_proto::etcdserverpb::WatchResponse;
 use quorate_proto::etcdserverpb::watch_create_request::FilterType;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::LiveView;
 use crate::selection::KeyRange;
@@ -18,6 +18,8 @@ use crate::{Change, ChangeKind, Error, Progress, Result, Selection, Unit};
 
 /// Past events are available at once, so a longer silence means that the member is not responding.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// etcd sends past events in batches of this many revisions.
+const BATCH_REVISIONS: i64 = 1000;
 /// etcd ignores a progress request until the watch has caught up.
 const PROGRESS_EVERY: Duration = Duration::from_millis(20);
 /// etcd's gRPC proxy never answers one.
@@ -51,8 +53,10 @@ impl LiveView {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Wanted {
     All,
-    /// Only deletions, of keys that are absent at the start.
-    Deletions,
+    /// Only deletions, of keys that are absent at the start. The cluster has reached this revision.
+    Deletions {
+        newest: i64,
+    },
 }
 
 /// Follows the changes in a range. It may also report keys outside of it.
@@ -202,10 +206,13 @@ fn watch(client: &Client, range: Option<&KeyRange>, wanted: Wanted, seen: i64) -
     if let Some(range) = range {
         options.key = range.start.clone();
         options.range_end = range.end.clone().unwrap_or_else(from_key_end);
-        if wanted == Wanted::Deletions {
+        if let Wanted::Deletions { newest } = wanted {
             // The first revision cannot delete an absent key, and the one before it may be a huge deletion.
             options.start_revision = seen + 1;
-            options.filters = vec![FilterType::Noput];
+            // While it catches up, a filtered watch is silent, like a member that hangs.
+            if newest - seen <= BATCH_REVISIONS {
+                options.filters = vec![FilterType::Noput];
+            }
         }
     }
     client.watch().start(options)
@@ -222,7 +229,10 @@ async fn member_with_progress(client: &Client, range: &KeyRange) -> Option<u64> 
 async fn answers_progress(client: &Client, range: &KeyRange) -> bool {
     let options = WatchOptions { key: range.start.clone(), ..WatchOptions::default() };
     let mut watcher = client.watch().start(options);
+    let started = Instant::now();
     watcher.next().await;
+    // A member that is slow to confirm a watch is also slow to answer.
+    let patience = PROBE_TIMEOUT + 10 * started.elapsed();
     let Some(requests) = watcher.progress() else { return false };
     let answer = async {
         loop {
@@ -234,7 +244,7 @@ async fn answers_progress(client: &Client, range: &KeyRange) -> bool {
             }
         }
     };
-    timeout(PROBE_TIMEOUT, answer).await.unwrap_or(false)
+    timeout(patience, answer).await.unwrap_or(false)
 }
 
 /// Earlier releases send a progress notification ahead of past events, or lose it. Kubernetes has the same limits.

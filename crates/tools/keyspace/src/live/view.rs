@@ -36,7 +36,7 @@ impl LiveView {
 
     /// Like [`LiveView::pin`], for statistics. Reads need no quorum, and a scan whose revision is compacted continues
     /// at the current one.
-    pub(crate) async fn best_effort(client: &Client, selection: &Selection) -> Result<Self> {
+    pub async fn best_effort(client: &Client, selection: &Selection) -> Result<Self> {
         Self::open(client, selection, true).await
     }
 

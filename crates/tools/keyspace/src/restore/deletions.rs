@@ -70,8 +70,8 @@ impl Deletions {
                     return Ok(());
                 };
                 let range = KeyRange { start: first.clone(), end: Some(successor(last)) };
-                let opened =
-                    ChangeReader::open(&cluster.client, range, Wanted::Deletions, *resume_after);
+                let wanted = Wanted::Deletions { newest: cluster.revision() };
+                let opened = ChangeReader::open(&cluster.client, range, wanted, *resume_after);
                 let opened = reader.insert(Box::new(Box::pin(opened).await));
                 opened.connect().await?;
                 opened
