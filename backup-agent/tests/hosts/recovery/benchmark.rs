@@ -21,6 +21,10 @@ const BATCH: usize = 128;
 /// The unit of CPU time in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
+/// Starts each line with its time in milliseconds, so that the log shows which step is slow.
+const TIMED: &str = r#"{ began=${EPOCHREALTIME/./}; while IFS= read -r line; do
+    echo "$(( (${EPOCHREALTIME/./} - began) / 1000 )) $line"; done; }"#;
+
 /// What a process and its finished children have used.
 struct Usage {
     cpu_seconds: f64,
@@ -43,8 +47,8 @@ impl Usage {
     }
 
     fn of_recovery(host: &Host, flags: &str) -> Result<Self> {
-        let printed =
-            run(host, &format!("recover --yes -v {flags} 2>&1; cat /proc/$$/{{stat,io}}"))?;
+        let script = format!("recover --yes -v {flags} 2>&1 | {TIMED}; cat /proc/$$/{{stat,io}}");
+        let printed = run(host, &script)?;
         ensure!(printed.contains("Recovered in"));
         Self::parse(&printed)
     }
