@@ -150,6 +150,25 @@ fn undo_brings_the_old_static_pods_and_the_api_back() -> Result<()> {
     lab.kubeconfig().wait_ready()
 }
 
+#[test]
+#[ignore = "long"]
+fn undo_removes_an_earlier_hold_from_a_member_with_data() -> Result<()> {
+    let plan = Plan::new(Layout::Systemd, etcd(Version::V3_6_18));
+    let mut lab = Lab::start(Plan { api_servers: 0, ..plan })?;
+    replicated_keys(&lab, 2)?;
+    power_off(&mut lab, &[1, 2])?;
+    let host = &lab.hosts[0];
+    let directory = "/etc/systemd/system/etcd.service.d";
+    let hold = format!("{directory}/zz-quorate-stopped.conf");
+    host.run(&format!(
+        "systemctl stop etcd && mkdir -p {directory} &&
+        printf '[Unit]\\nConditionPathExists=!{hold}\\n' > {hold} && systemctl daemon-reload"
+    ))?;
+    run(host, &format!("recover --yes {WAIT}"))?;
+    run(host, "recover --undo --yes")?;
+    host.run(&format!("test ! -e {hold}")).map(drop)
+}
+
 /// Recovers onto a replacement, and undoes that with an interruption. The old cluster then has its old data and settings.
 fn undo(mut lab: Lab) -> Result<Lab> {
     let keys = replicated_keys(&lab, 2)?;
