@@ -16,7 +16,7 @@ pub struct Options {
     /// Report only these phases
     #[arg(long, value_delimiter = ',')]
     only: Vec<Phase>,
-    /// Also run the replace, rolling restart, slow disk, outage, API server, backup and restore phases, churn with any number of objects, and the tasks
+    /// Also run the replace, rolling restart, slow disk, outage, API server, backup and restore phases, the cases in which the server may be slower, churn with any number of objects, and the tasks
     #[arg(long, conflicts_with = "only")]
     all: bool,
     /// Number of objects of 2 to 10 kB. Above the default, churn is skipped unless it is requested
@@ -79,6 +79,7 @@ impl Options {
             Phase::SlowDisk | Phase::ApiCreate | Phase::ApiList => self.all,
             Phase::Replace | Phase::RollingRestart | Phase::Outages => self.all,
             Phase::Churn => self.all || self.objects <= STANDARD_OBJECTS,
+            _ if phase.is_server_case() => self.all,
             _ => self.all || !phase.compares_tools(),
         }
     }

@@ -126,3 +126,20 @@ fn the_tasks_and_their_peers_succeed() {
         assert!(row["peer"]["medians"]["p99_ms"].as_f64() > Some(0.0), "{row}");
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn the_server_cases_are_measured() {
+    let bursts = "large-writes,deletions,large-lists,bulk-renewals,logins,connections,slow-watcher";
+    let others = "renew,renew-one-member,snapshot-under-writes,manual-recovery";
+    let agent = format!("--agent={}", testbed::programs::quorate().display());
+    let medians = bench(&[&format!("--only={bursts},{others}"), &agent]);
+    for phase in bursts.split(',') {
+        for metric in ["p50", "get", "list", "put", "event", "renewal"] {
+            assert!(value(&medians, phase, metric) > 0.0, "{phase}: {metric}");
+        }
+    }
+    assert!(value(&medians, "renew", "cpu") > 0.0);
+    assert!(value(&medians, "snapshot-under-writes", "slowest_put") > 0.0);
+    assert!(value(&medians, "manual-recovery", "startup") > 0.0);
+}
