@@ -10,7 +10,7 @@ use quorate_client::{Client, ClientError, EtcdError};
 use quorate_keyspace::Pacer;
 
 /// After this long without a response, the next member is tried in parallel.
-const HEDGE_DELAY: Duration = Duration::from_millis(500);
+const HEDGE_DELAY: Duration = Duration::from_millis(150);
 
 /// The timeout for one member.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
