@@ -23,6 +23,7 @@ mod help;
 mod history;
 mod import;
 mod included;
+mod key_costs;
 mod key_guards;
 mod keys_model;
 mod kubernetes;

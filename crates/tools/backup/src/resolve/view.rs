@@ -114,7 +114,7 @@ impl Start {
         listing: Option<&Listing<'_>>,
     ) -> Result<Self, Failure> {
         let file = attempts.scratch_dir.join("base.db");
-        Box::pin(fetch_base(attempts, plan, &file, Purpose::Read)).await?;
+        fetch_base(attempts, plan, &file, Purpose::Read).await?;
         let snapshot = &plan.base.snapshot;
         let history = SnapshotHistory::at(&file, snapshot.revision, snapshot.compact_revision)?;
         let replay = Replay::new(plan, &history)?;
@@ -157,7 +157,7 @@ async fn read(
     let mut deltas = read_deltas(request.store, names);
     let Start { view, mut replay, reader } = match unread.last().zip(listing) {
         Some((unread, listing)) => Start::after(unread, plan, listing, scratch_dir)?,
-        None => deltas.during(Start::from_base(attempts, plan, listing)).await?,
+        None => deltas.during(Box::pin(Start::from_base(attempts, plan, listing))).await?,
     };
     let mut reader = reader.zip(listing.map(|listing| listing.selection));
     let mut changes = ChangeWriter::new(scratch_dir).map_err(BackupError::from)?;
