@@ -67,19 +67,15 @@ impl Heartbeats {
     /// How many peers are certainly sending, whether or not they are reported as active.
     pub(super) fn n_senders(&self, status: Option<&StatusReply>) -> usize {
         let Some(last) = self.samples.back() else { return 0 };
-        let period_bytes = STREAMS * heartbeat_bytes(status);
-        // The fewest peers that could have sent the bytes received between two samples.
-        let n_senders = |first: &Sample, end: &Sample| {
-            let window = end.at.checked_sub(first.at)?;
+        // The fewest peers that could have sent the bytes received since `first`.
+        let n_senders = |first: &Sample| {
+            let window = last.at.checked_sub(first.at).filter(|window| *window >= PERIOD)?;
             let periods = (window + first.slack).div_duration_f64(PERIOD).ceil();
-            Some(((end.bytes - first.bytes) / (periods * period_bytes)).ceil() as usize)
+            let max_per_peer = periods * STREAMS * heartbeat_bytes(status);
+            Some(((last.bytes - first.bytes) / max_per_peer).ceil() as usize)
         };
-        // Each window gives a lower bound, which holds until the next heartbeats are due. It is tightest just below a
-        // multiple of the period.
-        let ends = self.samples.iter().filter(|end| end.at + PERIOD > last.at);
-        ends.flat_map(|end| self.samples.iter().filter_map(move |first| n_senders(first, end)))
-            .max()
-            .unwrap_or(0)
+        // Each window gives a lower bound. It is tightest just below a multiple of the period.
+        self.samples.iter().filter_map(n_senders).max().unwrap_or(0)
     }
 }
 
@@ -96,7 +92,6 @@ fn heartbeat_bytes(status: Option<&StatusReply>) -> f64 {
 mod tests {
     use super::*;
     use crate::assemble_tests::status;
-    use crate::once::{QUICK_INTERVAL, QUICK_ROUNDS};
 
     /// Two peers are reported as active, and this many bytes of heartbeats arrive in 4.2 s.
     fn n_unproven(bytes: u32, took: Duration) -> usize {
@@ -117,38 +112,6 @@ mod tests {
         let after = |took| [0, 120, 180, 240, 360].map(|bytes| n_unproven(bytes, took));
         assert_eq!(after(Duration::ZERO), [2, 1, 1, 0, 0]);
         assert_eq!(after(Duration::from_secs(1)), [2, 1, 1, 1, 0], "a slow scrape spans more time");
-    }
-
-    /// When a one-shot check proves two peers, of which these send. Each has the time of its first heartbeat, and how
-    /// late every other one arrives.
-    fn proven_at(senders: &[(u32, u32)]) -> Option<Duration> {
-        let status = StatusReply { version: "3.5.1".into(), ..status(1) };
-        let mut heartbeats = Heartbeats::default();
-        let n_sent = |at: Duration, (first, delay): (u32, u32)| {
-            let arrival = |n| PERIOD * n + Duration::from_millis((first + n % 2 * delay).into());
-            (0..10).filter(|n| arrival(*n) < at).count()
-        };
-        (0..40).map(|round| QUICK_INTERVAL * round).find(|at| {
-            let bytes = senders.iter().map(|sender| n_sent(*at, *sender) * 2 * 30).sum::<usize>();
-            let page = format!(
-                "etcd_network_active_peers{{Remote=\"a\"}} 1\netcd_network_active_peers{{Remote=\"b\"}} 1\n\
-                 etcd_network_peer_received_bytes_total{{From=\"0\"}} {bytes}"
-            );
-            heartbeats.note_scrape(*at, &Scrape::parse(&page));
-            heartbeats.n_unproven(Some(&status)) == 0
-        })
-    }
-
-    #[test]
-    fn quick_rounds_prove_two_peers_at_any_phase_and_never_one() {
-        let phases = || (0..1_667).step_by(40);
-        for one in phases() {
-            assert_eq!([0, 149].map(|delay| proven_at(&[(one, delay)])), [None; 2], "{one}");
-            for other in phases() {
-                let at = proven_at(&[(one, 0), (other, 0)]).unwrap();
-                assert!(at <= QUICK_INTERVAL * QUICK_ROUNDS, "{one} and {other}: {at:?}");
-            }
-        }
     }
 
     /// Members that started together send in step, which is the hardest case.

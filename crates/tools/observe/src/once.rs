@@ -9,20 +9,13 @@ use quorate_client::Config;
 use super::links::awaits_proof;
 use super::tolerance::POLL_SKEW;
 use super::{
-    ClusterSnapshot, Collector, CollectorOptions, MemberId, MemberSnapshot, MemberState,
-    PeerContact, PeerReport, STALL_AFTER,
+    ClusterSnapshot, Collector, CollectorOptions, MemberId, MemberSnapshot, PeerContact,
+    PeerReport, STALL_AFTER,
 };
 
 /// The polling interval of a one-shot snapshot. It is short, because it takes several rounds to learn whether the peers
 /// can reach an unresponsive member.
 pub const ONCE_INTERVAL: Duration = Duration::from_millis(700);
-
-/// The interval of [`Collector::hurry`]. Five of them just cover [`WINDOW_MIN`], and seven stay within one period of
-/// the heartbeats.
-pub(super) const QUICK_INTERVAL: Duration = Duration::from_millis(210);
-
-/// Enough to see the [heartbeats](super::heartbeats) of two peers, whenever each of them sends.
-pub(super) const QUICK_ROUNDS: u32 = 10;
 
 /// Rates and percentiles need two scrapes that are at least this far apart.
 const WINDOW_MIN: Duration = Duration::from_secs(1);
@@ -79,26 +72,6 @@ impl Collector {
             return cluster;
         }
         self.wait_until(PEER_REPORT_TIME, has_all_states).await
-    }
-
-    /// Adds rounds during the first seconds, so that the check of a healthy cluster ends as soon as it has its evidence.
-    /// It adds none while something looks wrong or `is_suspect`, because confirming that takes time and not samples.
-    pub async fn hurry(&self, is_suspect: impl Fn(&ClusterSnapshot) -> bool) {
-        let is_well = |member: &MemberSnapshot| {
-            member.state == MemberState::Healthy && is_probed(member) && !needs_more_time(member)
-        };
-        let is_calm = |cluster: &ClusterSnapshot| {
-            !cluster.members.is_empty()
-                && cluster.members.iter().all(is_well)
-                && !is_suspect(cluster)
-        };
-        self.wait_until(self.options().timeout, is_calm).await;
-        for _ in 0..QUICK_ROUNDS {
-            tokio::time::sleep(QUICK_INTERVAL).await;
-            if is_calm(&self.snapshots().borrow()) {
-                self.refresh();
-            }
-        }
     }
 
     /// Returns the first snapshot that satisfies `is_wanted`, or the latest one after `limit`.

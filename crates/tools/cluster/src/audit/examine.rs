@@ -1,13 +1,10 @@
 //! Waits until a one-shot check has the data that the rules need.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-
 use super::Auditor;
-use crate::findings::{Thresholds, has_open_suspicion, needs_longer_observation};
+use crate::findings::{Thresholds, needs_longer_observation};
 use quorate_observe::ClusterSnapshot;
 
 /// Time for the peers' reports on an unresponsive member, and for a stall to reach its threshold.
@@ -47,16 +44,10 @@ impl Auditor {
         has_data && cluster.has_searched_for_members() && cluster.is_host_examined()
     }
 
-    /// Like [`Auditor::examine`], for an operator who waits. It polls a healthy cluster more often, and takes up to
-    /// twice as long if the links are still being observed. Observation starts late behind a load balancer, or if the
-    /// metrics are slow.
+    /// Like [`Auditor::examine`], but takes up to twice as long if the links are still being
+    /// observed. Observation starts late behind a load balancer, or if the metrics are slow.
     pub async fn examine_with_links(&self) -> Arc<ClusterSnapshot> {
-        let is_suspect =
-            |cluster: &ClusterSnapshot| has_open_suspicion(cluster, &Thresholds::default());
-        let cluster = tokio::select! {
-            cluster = self.examine() => cluster,
-            cluster = self.collector().hurry(is_suspect).then(|()| pending()) => cluster,
-        };
+        let cluster = self.examine().await;
         if cluster.awaits_proof_of_links() { self.examine().await } else { cluster }
     }
 

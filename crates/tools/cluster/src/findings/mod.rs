@@ -45,7 +45,7 @@ mod versions;
 pub use alerts::{Alert, Alerts};
 pub use consistency::Agreement;
 pub use coverage::names;
-pub use load::{has_open_suspicion, needs_longer_observation};
+pub use load::needs_longer_observation;
 pub use name::Rule;
 pub use order::{FindingId, Nature, Topic};
 pub use releases::{minor_and_patch, patch_for_next_minor};

@@ -8,7 +8,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub use rules::{has_open_suspicion, needs_longer_observation};
+pub use rules::needs_longer_observation;
 
 pub(super) use disk::attribute_slowness;
 pub(super) use rules::{error_rate, large_reads, lease_leak, slow_watchers, write_storm};

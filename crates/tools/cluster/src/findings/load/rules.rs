@@ -74,11 +74,6 @@ fn into_verdict(cluster: &ClusterSnapshot, finding: Result<Option<Finding>, Stri
 /// a healthy cluster this ends with the second sample.
 pub fn needs_longer_observation(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
     let is_warming_up = |m: &MemberSnapshot| m.state.is_reached() && m.load.is_warming_up();
-    cluster.members.iter().any(is_warming_up) || has_open_suspicion(cluster, thresholds)
-}
-
-/// Whether a rule has seen signs of a problem, and needs more time to be sure.
-pub fn has_open_suspicion(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
     let is_undecided = |load: &MemberLoad| {
         let is_newly_slow =
             load.slow_watchers > Some(0) && load.slow_watchers_for < limits::SLOW_WATCHER_TIME;
@@ -86,7 +81,8 @@ pub fn has_open_suspicion(cluster: &ClusterSnapshot, thresholds: &Thresholds) ->
         load.window < OBSERVATION_MAX && (is_newly_slow || is_one_off)
     };
     let has_new_errors = |finding: &Finding| !is_observed_for(cluster, finding, ERROR_WINDOW_MIN);
-    is_latency_undecided(cluster, thresholds)
+    cluster.members.iter().any(is_warming_up)
+        || is_latency_undecided(cluster, thresholds)
         || failing_methods(cluster).iter().any(has_new_errors)
         || loads(cluster).any(|(_, load)| is_undecided(load))
 }
