@@ -3,8 +3,9 @@
 //! server's first frame for the same reason.
 //!
 //! A read is sent at once, and its member is checked only if the response is late. In both cases,
-//! a member that has not responded lately gets only a head start over the others. Losing that race
-//! says nothing about its health. Only probes race, so no write is sent twice.
+//! a member that has never responded gets only a head start over the others. Losing that race
+//! says nothing about its health. Only probes race, so no write is sent twice. A member that has
+//! responded is left only if it fails or hangs, because another endpoint may be of another cluster.
 //!
 //! Clients with a single endpoint skip the check, because they cannot fail over.
 
@@ -28,7 +29,7 @@ const CACHE_TTL: Duration = Duration::from_secs(5);
 /// A read that takes longer than this triggers a liveness probe.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
 
-/// How long a member that has not responded lately is awaited alone.
+/// How long a member that has never responded is awaited alone.
 const HEAD_START: Duration = Duration::from_millis(50);
 
 /// When a member last responded, and whether it is a learner.
@@ -58,6 +59,10 @@ impl Liveness {
     fn set(&self, is_learner: bool) {
         let seen = LastSeen { at: Instant::now(), is_learner };
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(seen);
+    }
+
+    fn has_responded(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     fn fresh(&self) -> Option<LastSeen> {
@@ -90,6 +95,7 @@ impl Client {
             let probe = match subchannel.liveness.fresh() {
                 Some(seen) if seen.is_learner => Probe::Learner,
                 Some(_) => Probe::Alive,
+                None if subchannel.liveness.has_responded() => self.probe(index).await,
                 None => Box::pin(self.race(index)).await,
             };
             if matches!(probe, Probe::Alive | Probe::Fails) {
@@ -106,7 +112,7 @@ impl Client {
         }
         let overtaken = async {
             sleep(HEAD_START).await;
-            let is_known = self.pool.get(index).liveness.fresh().is_some();
+            let is_known = self.pool.get(index).liveness.has_responded();
             if is_known || Box::pin(self.race(index)).await != Probe::Overtaken {
                 pending::<()>().await;
             }
