@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use futures::future::{Either, join_all, select};
+use futures::future::join_all;
 use quorate_advice::progress::Progress;
 use quorate_client::{Client, http_get};
 use tokio::time::timeout;
@@ -14,7 +14,6 @@ use tokio::time::timeout;
 use super::connect::connect;
 use super::cross_check::{HASH_TIMEOUT, needed};
 use super::survey::{MemberState, StatusSurvey};
-use crate::error::Result;
 
 /// Less than this is read quickly enough page by page.
 const UNCACHED_BYTES_MIN: u64 = 32 << 20;
@@ -50,22 +49,18 @@ fn is_cold(metrics: &str) -> Option<bool> {
     Some(in_use.saturating_sub(mapped) >= UNCACHED_BYTES_MIN.max(in_use / 4))
 }
 
-/// Runs `work`, while each `cold` member that a majority of the `voters` needs streams a snapshot, which is discarded.
-pub(super) async fn warming<T>(
+/// Has each `cold` member that a majority of the `voters` needs stream a snapshot, which is discarded. They do so in turn,
+/// because commits would wait if the disks of a majority were busy.
+pub(super) async fn warm(
     client: &Client,
     survey: &StatusSurvey,
-    (voters, cold): (&[&MemberState], &[u64]),
-    work: impl Future<Output = Result<T>>,
-) -> Result<T> {
-    let members = needed(survey, voters).iter().filter(|state| cold.contains(&state.member_id));
-    let reads = Vec::from_iter(members.map(|state| read_database(client, survey, state)));
-    match select(Box::pin(work), join_all(reads)).await {
-        Either::Left((Ok(output), reads)) => {
-            let _ = timeout(HASH_TIMEOUT, reads).await;
-            Ok(output)
+    voters: &[&MemberState],
+    cold: &[u64],
+) {
+    for state in needed(survey, voters) {
+        if cold.contains(&state.member_id) {
+            let _ = timeout(HASH_TIMEOUT, Box::pin(read_database(client, survey, state))).await;
         }
-        Either::Left((Err(error), _)) => Err(error),
-        Either::Right((_, work)) => work.await,
     }
 }
 

@@ -12,7 +12,7 @@ use quorate_client::{Client, MaintenanceClient, MemberError};
 
 use super::connect::connect_source;
 use super::cross_check::{CrossCheck, ask, report_proof, voters};
-use super::page_cache::{cold_members, warming};
+use super::page_cache::{cold_members, warm};
 use super::proxy::await_members;
 use super::quorum::{Quorum, confirmed_revision};
 use super::seal::{Provenance, seal};
@@ -247,6 +247,8 @@ impl Context<'_> {
     ) -> Result<(Manifest, Placement, Packed)> {
         let Self { client, survey, cold, store, catalogue, options, watch_link, quorum } = *self;
         self.require_space(state, file.parent().unwrap_or(file))?;
+        let voters = voters(survey, Some(state.member_id), suspects);
+        warm(client, survey, &voters, cold).await;
         let attempt_started = tokio::time::Instant::now();
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
             let what = format!("snapshot of {}: {error}", state.endpoint);
@@ -257,9 +259,7 @@ impl Context<'_> {
         })?;
         let confirmed = confirmed_revision(&kv, survey, state, quorum).await?;
         let revision_min = confirmed.unwrap_or_default().max(state.revision);
-        let voters = voters(survey, Some(state.member_id), suspects);
-        let streaming = stream_from(&source, state, revision_min, file, &options.packing);
-        let streamed = warming(client, survey, (&voters, cold), streaming).await?;
+        let streamed = stream_from(&source, state, revision_min, file, &options.packing).await?;
         let first = voters.first().zip(outline(file).ok()).map(|(voter, outline)| {
             ask(client, survey, voter, (outline.revision, outline.compact_revision))
         });

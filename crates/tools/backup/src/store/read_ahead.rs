@@ -13,7 +13,7 @@ use futures::{FutureExt, StreamExt};
 use super::snapshot_store::SnapshotStore;
 use crate::error::Result;
 
-/// The most requests in flight. Each needs a connection.
+/// The most items in flight. Each needs a connection, or up to three if it checks several objects.
 pub const REQUESTS_MAX: usize = 32;
 /// The most bytes that are in flight or wait for the caller. A larger object is read alone.
 const BYTES_MAX: u64 = 64 << 20;
