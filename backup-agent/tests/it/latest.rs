@@ -370,7 +370,7 @@ async fn the_advice_for_a_recorded_mistake_keeps_the_writes_before_it() {
     let hint = stage.agent.run(&undo).await.fails(7).stderr;
     assert!(hint.contains("history") && !hint.contains("--from-backup"), "{hint}");
     let history = stage.agent.run(&["history", "k/"]).await.ok().stdout;
-    let (_, rest) = history.rsplit_once("--revision ").expect(&history);
+    let (_, rest) = history.split_once("--revision ").expect(&history);
     let revision = rest.split_whitespace().next().expect("a revision");
     let undo_file = stage.path("undo");
     let undo =
