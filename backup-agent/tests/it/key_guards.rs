@@ -207,6 +207,8 @@ async fn a_history_that_cannot_be_read_is_not_empty() {
         "role add app",
         "user grant-role app app",
         "role grant-permission app readwrite /app/ --prefix",
+        // This one key is enough to pin a revision, but not to watch the prefix.
+        "role grant-permission app readwrite /other/",
     ] {
         stage.cluster.etcdctl(line);
     }
@@ -214,7 +216,8 @@ async fn a_history_that_cannot_be_read_is_not_empty() {
     let agent = Agent::default().at(&stage.cluster);
     let agent =
         agent.with("--user", "app").with("--password-file", &stage.write("password", "secret"));
-    let screen = agent.on_terminal(&["restore-keys", "/app/"], &[]).await;
+    agent.run(&["history", "/app/", "--live"]).await.ok().prints("deleted  /app/a");
+    let screen = agent.on_terminal(&["restore-keys", "/other/"], &[]).await;
     assert_ne!(screen.code, 0);
     assert!(
         !screen.stdout.contains("has no deletion") && screen.stdout.contains("--time"),
