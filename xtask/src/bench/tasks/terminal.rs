@@ -61,7 +61,11 @@ impl<'a> Terminal<'a> {
     }
 
     pub fn wait_for_success(&mut self) -> Result<()> {
-        self.wait_until(|terminal| terminal.status.as_deref() == Some("0"))
+        self.wait_until(|terminal| {
+            // tmux can miss the signal of a pane's exit. It then collects the status when its next child exits.
+            let _ = terminal.tmux(["run-shell", "true"]);
+            terminal.status.as_deref() == Some("0")
+        })
     }
 
     /// The time since `start`, and the program's peak memory so far.
