@@ -51,7 +51,8 @@ const RANGES: &str = r#"grpc_server_started_total{grpc_method="Range""#;
 
 async fn plan(stage: &Stage, source: LiveView, options: Options) -> Plan {
     let all = Selection::Prefix("/".into());
-    let (scratch, progress) = (stage.path("scratch"), Progress::default());
+    let scratch = stage.path("scratch");
+    let progress = Progress::default();
     let source = View::Live(source);
     let plan = Plan::new(&source, &stage.client, &all, options, &scratch, &progress);
     let mut plan = Box::pin(plan).await.expect("a plan");
@@ -75,7 +76,8 @@ async fn a_plan_reads_pages_once_and_outlives_a_compaction() {
     for version in ["3.4.23", "3.7.4"] {
         let stage = start(version).await;
         load(&stage.client, numbered("/app/", 2000)).await;
-        let (expected, source) = (pairs(&stage.client).await, pin(&stage).await);
+        let expected = pairs(&stage.client).await;
+        let source = pin(&stage).await;
         delete_prefix(&stage.client, "/app/").await;
         load(&stage.client, numbered("/app/", 300).map(|(key, _)| (key, "bad".into()))).await;
         let n_before = metric(&stage.client, RANGES).await;
@@ -102,7 +104,8 @@ async fn a_key_that_is_created_and_deleted_during_the_writes_is_not_restored_sil
         let plan = plan(&stage, source, Options::default()).await;
         let key = plan.steps.last().expect("a step").key.clone();
         let name = String::from_utf8_lossy(&key).into_owned();
-        let (client, once) = (stage.client.clone(), Once::new());
+        let client = stage.client.clone();
+        let once = Once::new();
         let interfere = move || {
             tokio::runtime::Handle::current().block_on(async {
                 put(&client, &name, "theirs").await;

@@ -161,7 +161,8 @@ impl HistoryCommand {
         };
         let mut listing = Listing::default();
         let mut newest = self.read_newest(query, &mut listing, context).await?;
-        let mut earlier = newest.earlier.clone().zip(newest.base).filter(|_| !listing.is_preview);
+        let mut earlier =
+            if listing.is_preview { None } else { newest.earlier.clone().zip(newest.base) };
         while let Some((point, (_, read_since))) = earlier {
             let older = match self.source_flags.open_history(&point, query, context).await {
                 Ok(older) => older,

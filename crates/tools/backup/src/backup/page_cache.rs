@@ -23,8 +23,11 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The IDs of the members that may have to read much of their database from disk.
 pub(super) async fn cold_members(client: &Client, survey: &StatusSurvey) -> Vec<u64> {
+    if survey.states.len() < 2 {
+        return Vec::new();
+    }
     let is_large = |state: &&MemberState| state.size_bytes >= UNCACHED_BYTES_MIN;
-    let states = survey.states.iter().filter(|_| survey.states.len() > 1).filter(is_large);
+    let states = survey.states.iter().filter(is_large);
     let checks = Vec::from_iter(states.map(|state| id_if_cold(client, state)));
     join_all(checks).await.into_iter().flatten().collect()
 }

@@ -32,7 +32,8 @@ impl FileView {
                 entries.remove(&kv.key);
             } else {
                 let mut entry = Entry { sub_revision: at.sub, ..Entry::of(kv) };
-                if let Some(stash) = stash.as_mut().filter(|_| kv.value.len() <= SMALL_VALUE_BYTES)
+                if let Some(stash) = &mut stash
+                    && kv.value.len() <= SMALL_VALUE_BYTES
                 {
                     stash.keep(&mut entry, &kv.value)?;
                 }

@@ -103,9 +103,7 @@ impl ChangeReader {
         mut visit: impl FnMut(Change<'_>) + Send,
     ) -> Result<()> {
         while self.seen < revision {
-            let message = timeout(SILENCE_MAX, self.next()).await.ok().flatten();
-            let silent = ClientError::Timeout { after: SILENCE_MAX, last: None };
-            self.take(message.ok_or(silent)?, &mut visit)?;
+            self.read_next(&mut visit).await?;
             let total = revision.abs_diff(self.complete_after);
             let done = self.seen.abs_diff(self.complete_after);
             progress.report(Unit::Revisions, done.min(total), total);
@@ -125,13 +123,17 @@ impl ChangeReader {
 
     /// Waits until the member has confirmed the watch.
     pub async fn connect(&mut self) -> Result<()> {
-        let message = timeout(SILENCE_MAX, self.watcher.next()).await.ok().flatten();
+        self.read_next(&mut |_| ()).await
+    }
+
+    async fn read_next(&mut self, visit: &mut (impl FnMut(Change<'_>) + Send)) -> Result<()> {
+        let message = timeout(SILENCE_MAX, self.next()).await.ok().flatten();
         let silent = ClientError::Timeout { after: SILENCE_MAX, last: None };
-        self.take(message.ok_or(silent)?, &mut |_| ())
+        self.take(message.ok_or(silent)?, visit)
     }
 
     async fn next(&mut self) -> Option<Result<WatchResponse, ClientError>> {
-        let requests = self.watcher.progress().filter(|_| self.may_ask_progress);
+        let requests = if self.may_ask_progress { self.watcher.progress() } else { None };
         let Some(requests) = requests else { return self.watcher.next().await };
         let ask = async {
             loop {
@@ -222,8 +224,11 @@ fn watch(client: &Client, range: Option<&KeyRange>, wanted: Wanted, seen: i64) -
 async fn member_with_progress(client: &Client, range: &KeyRange) -> Option<u64> {
     let maintenance = client.maintenance();
     let (status, is_answered) = tokio::join!(maintenance.status(), answers_progress(client, range));
-    let status = status.ok().filter(|status| has_ordered_progress(&status.version))?;
-    Some(status.header?.member_id).filter(|_| is_answered)
+    let status = status.ok()?;
+    if !is_answered || !has_ordered_progress(&status.version) {
+        return None;
+    }
+    Some(status.header?.member_id)
 }
 
 async fn answers_progress(client: &Client, range: &KeyRange) -> bool {
@@ -247,7 +252,8 @@ async fn answers_progress(client: &Client, range: &KeyRange) -> bool {
     timeout(patience, answer).await.unwrap_or(false)
 }
 
-/// Earlier releases send a progress notification ahead of past events, or lose it. Kubernetes has the same limits.
+/// Before these releases, etcd may send a progress notification ahead of past events, or lose it.
+/// Kubernetes has the same limits.
 fn has_ordered_progress(version: &str) -> bool {
     let numbers = version.split(['.', '-', '+']).map_while(|number| number.parse::<u32>().ok());
     match Vec::from_iter(numbers)[..] {

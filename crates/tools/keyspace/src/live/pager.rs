@@ -80,8 +80,9 @@ impl Pager {
     /// The window and the limit of the next request.
     pub fn next(&mut self, size: PageSize) -> (KeyRange, u64) {
         let start = self.rest.start.clone();
-        let end = window_end(&start, self.precision)
-            .filter(|_| self.remaining > Some(size.window_keys()))
+        let has_many = self.remaining > Some(size.window_keys());
+        let narrow_end = if has_many { window_end(&start, self.precision) } else { None };
+        let end = narrow_end
             .filter(|end| self.rest.end.as_ref().is_none_or(|last| end < last))
             .or_else(|| self.rest.end.clone());
         self.limit = self.limit.min(size.keys);
