@@ -1,21 +1,60 @@
 //! Hides the passwords in the files that a rebuild shows. The files come from the store, so nothing that could be a command
-//! is hidden.
+//! or another setting is hidden.
 
 use quorate_backup::format::member_files::{MemberFile, MemberFiles, is_in_unit_directory};
+use quorate_host::installation::syntax::{Directive, parse_unit, split_words};
 
-/// How the names of secrets end, in lower case.
-const SECRET_NAMES: [&str; 6] =
-    ["password=", "password:", "-password ", "etcdctl_user=", "secret=", "secret_access_key="];
+/// What precedes a secret, in lower case.
+const SECRET_NAMES: [(&str, Secret); 12] = [
+    ("password=", Secret::Value),
+    ("password:", Secret::Value),
+    ("password\":", Secret::Value),
+    ("-password ", Secret::Value),
+    ("secret=", Secret::Value),
+    ("secret_access_key=", Secret::Value),
+    ("user=", Secret::Credentials),
+    ("user:", Secret::Credentials),
+    ("-user ", Secret::Credentials),
+    ("user add ", Secret::Credentials),
+    (" -u ", Secret::Credentials),
+    ("://", Secret::InUrl),
+];
 const DATA_OPTIONS: [&str; 3] = ["\nEnvironmentFile", "-config-file", "ETCD_CONFIG_FILE"];
+const HIDDEN: &str = "(hidden)";
+const COMMENT_SIGNS: [char; 2] = ['#', ';'];
 const SHELL_OPERATORS: &str = ";|&<>()";
+/// These programs pass no argument to a shell.
+const ETCD_PROGRAMS: [&str; 5] = ["etcd", "etcdctl", "etcdutl", "quorate", "quorate-server"];
+
+#[derive(Clone, Copy)]
+enum Secret {
+    Value,
+    /// `NAME:PASSWORD`. A name alone is no secret.
+    Credentials,
+    /// The same, before a URL's host.
+    InUrl,
+}
+
+impl Secret {
+    /// How many bytes at the start of `value` are secret.
+    fn length(self, value: &str) -> usize {
+        let credentials = match self {
+            Self::Value => return value.len(),
+            Self::Credentials => value,
+            Self::InUrl => {
+                let authority = value.split('/').next().unwrap_or_default();
+                authority.rsplit_once('@').unwrap_or_default().0
+            }
+        };
+        if credentials.contains(':') { credentials.len() } else { 0 }
+    }
+}
 
 /// Who reads a line.
 #[derive(Clone, Copy, PartialEq)]
 enum Syntax {
-    /// A line of an `EnvironmentFile` or of etcd's config file. Nothing in it is run, and a value reaches to the end of the line.
+    /// A line of an `EnvironmentFile` or of etcd's config file, or one word of a unit. Nothing in it is run.
     Variable,
-    /// A unit's `Environment=`. systemd runs nothing in it either, but it may have several variables.
-    Environment,
     /// A line that a shell may read.
     Command,
     /// The rest of such a line. Its quotes may enclose a command, as in `sh -c '…'`.
@@ -24,26 +63,87 @@ enum Syntax {
 
 /// The lines of `file` that a person must see.
 pub fn visible_lines(files: &MemberFiles, file: &MemberFile) -> Vec<String> {
-    let is_data = is_only_data(files, file);
-    let mut continued = None;
-    let mut lines = Vec::new();
-    for line in file.visible_text() {
-        let syntax = if is_data {
-            Syntax::Variable
-        } else if continued == Some(Syntax::Environment) {
-            Syntax::Environment
-        } else if continued.is_some() {
-            Syntax::Continued
-        } else if is_in_unit_directory(&file.path) && line.trim_start().starts_with("Environment=")
-        {
-            Syntax::Environment
-        } else {
-            Syntax::Command
-        };
-        lines.push(without_secrets(line, syntax));
-        continued = line.ends_with('\\').then_some(syntax);
+    if is_in_unit_directory(&file.path) {
+        return unit_lines(&file.text);
     }
-    lines
+    let lines = file.visible_text();
+    if is_only_data(files, file) {
+        return lines.iter().map(|line| without_secrets(line, Syntax::Variable)).collect();
+    }
+    script_lines(&lines)
+}
+
+fn script_lines(lines: &[&str]) -> Vec<String> {
+    let mut syntax = Syntax::Command;
+    let mut shown = Vec::new();
+    for line in lines {
+        shown.push(without_secrets(line, syntax));
+        syntax = if line.ends_with('\\') { Syntax::Continued } else { Syntax::Command };
+    }
+    shown
+}
+
+/// A directive with a secret that no shell reads is shown on one line, with its words as systemd splits them.
+fn unit_lines(text: &str) -> Vec<String> {
+    let lines = Vec::from_iter(text.lines());
+    let mut shown = script_lines(&lines);
+    for directive in parse_unit(text) {
+        let Some(line) = directive_without_secrets(&directive) else { continue };
+        for number in directive.lines.clone() {
+            if !lines[number].trim_start().starts_with(COMMENT_SIGNS) {
+                shown[number].clear();
+            }
+        }
+        shown[*directive.lines.start()] = line;
+    }
+    for (number, line) in lines.iter().enumerate() {
+        let Some(comment) = line.trim_start().strip_prefix(COMMENT_SIGNS) else { continue };
+        if let Some(line) = parse_unit(comment).first().and_then(directive_without_secrets) {
+            shown[number] = format!("#{line}");
+        }
+    }
+    shown.retain(|line| !line.trim().is_empty());
+    shown
+}
+
+/// `None` if the directive has no secret, or if a shell may read it.
+fn directive_without_secrets(directive: &Directive) -> Option<String> {
+    let words = split_words(&directive.value);
+    let is_command = directive.key.starts_with("Exec");
+    if directive.key != "Environment" && !(is_command && runs_only_etcd(&words)) {
+        return None;
+    }
+    // systemd also ends a line at these.
+    if directive.value.contains(['\r', '\0']) {
+        return None;
+    }
+    let mut shown = Vec::new();
+    let mut before = String::new();
+    for word in &words {
+        let name = SECRET_NAMES.iter().find(|(name, _)| before.ends_with(name));
+        let is_secret = name.is_some_and(|(_, secret)| secret.length(word) > 0);
+        if is_command && is_secret && !word.starts_with("--") {
+            shown.push(HIDDEN.to_owned());
+        } else {
+            shown.push(without_secrets(word, Syntax::Variable));
+        }
+        before += &word.to_ascii_lowercase();
+        before.push(' ');
+    }
+    if shown == words {
+        return None;
+    }
+    let quote = |word: &String| {
+        if word.contains(char::is_whitespace) { format!("\"{word}\"") } else { word.clone() }
+    };
+    Some(format!("{}={}", directive.key, Vec::from_iter(shown.iter().map(quote)).join(" ")))
+}
+
+/// A word `;` starts another command, and the prefix `|` has systemd use a shell.
+fn runs_only_etcd(words: &[String]) -> bool {
+    let Some(program) = words.first() else { return false };
+    let name = program.rsplit('/').next().unwrap_or_default().trim_start_matches(['-', '+', '!']);
+    ETCD_PROGRAMS.contains(&name) && !program.contains('|') && !words.iter().any(|word| word == ";")
 }
 
 /// Whether the member's files name it, and only as an `EnvironmentFile` or as etcd's config file. A script could run it.
@@ -59,7 +159,7 @@ fn is_only_data(files: &MemberFiles, file: &MemberFile) -> bool {
             is_named = true;
         }
     }
-    is_named && !is_in_unit_directory(&file.path)
+    is_named
 }
 
 fn without_secrets(line: &str, syntax: Syntax) -> String {
@@ -68,33 +168,56 @@ fn without_secrets(line: &str, syntax: Syntax) -> String {
     let mut position = 0;
     loop {
         let rest = &lower[position..];
-        let names = SECRET_NAMES.iter().filter_map(|name| Some(rest.find(name)? + name.len()));
-        let Some(start) = names.min().map(|offset| position + offset) else { break };
+        let found =
+            |&(name, secret): &(&str, Secret)| Some((rest.find(name)? + name.len(), secret));
+        let first = SECRET_NAMES.iter().filter_map(found).min_by_key(|(offset, _)| *offset);
+        let Some((offset, secret)) = first else { break };
+        let start = position + offset;
         let value = line[start..].trim_start();
         let is_shell_assignment = line[..start].ends_with('=') && syntax != Syntax::Variable;
         // In a shell, what follows `NAME= ` is a command.
         let start = if is_shell_assignment { start } else { line.len() - value.len() };
         let (before, value) = line.split_at(start);
         let length = match syntax {
+            _ if is_flag(before) && !before.ends_with('=') && value.starts_with("--") => 0,
             Syntax::Variable if is_assignment(before) => value.len(),
-            Syntax::Variable => literal_length(value, None, false),
-            Syntax::Environment => literal_length(value, open_quote(before), false),
-            Syntax::Command if is_assignment(before) => literal_length(value, None, true),
-            _ if is_flag(before) => literal_length(value, None, true),
+            Syntax::Variable => literal_length(value, false),
+            Syntax::Command if is_assignment(before) => literal_length(value, true),
+            _ if is_flag(before) => literal_length(value, true),
             Syntax::Command | Syntax::Continued => inert_length(value),
         };
+        let length = before_next_setting(&value[..length], before.trim_end().ends_with(':')).len();
+        // The `@` of a URL may follow a part that stays visible.
+        let word_length = value.find(char::is_whitespace).unwrap_or(value.len());
+        let length = length.min(secret.length(&value[..length.max(word_length)]));
         shown += &line[position..start];
         if length > 0 {
-            shown += "(hidden)";
+            shown += HIDDEN;
         }
         position = start + length;
     }
     shown + &line[position..]
 }
 
+/// Cuts `value` before whatever looks like another line, flag, variable or YAML key. A quote or a bracket on an earlier line
+/// can make it one.
+fn before_next_setting(value: &str, is_yaml: bool) -> &str {
+    let starts_setting = |&(at, letter): &(usize, char)| {
+        let rest = value[at + letter.len_utf8()..].trim_start_matches([' ', '"', '\'']);
+        let word = rest.split(' ').next().unwrap_or_default();
+        match letter {
+            ' ' | '\t' => word.starts_with('-') || word.contains('='),
+            ',' => is_yaml && word.contains(':'),
+            _ => letter.is_control(),
+        }
+    };
+    &value[..value.char_indices().find(starts_setting).map_or(value.len(), |(at, _)| at)]
+}
+
 /// Whether this is all that precedes the value of a shell variable, or of a YAML key.
 fn is_assignment(before: &str) -> bool {
-    let before = before.trim_start().trim_start_matches("export ").trim_start();
+    let before =
+        before.trim_start_matches([' ', '\t', '#']).trim_start_matches("export ").trim_start();
     let name = before.trim_end().trim_end_matches(['=', ':']);
     name.chars().all(|letter| letter.is_ascii_alphanumeric() || "_-".contains(letter))
 }
@@ -106,15 +229,22 @@ fn is_flag(before: &str) -> bool {
 }
 
 fn open_quote(text: &str) -> Option<char> {
-    let quotes = text.chars().filter(|letter| "'\"".contains(*letter));
-    quotes.fold(None, |open, quote| match open {
-        None => Some(quote),
-        Some(_) => open.filter(|open| *open != quote),
-    })
+    let mut open = None;
+    let mut letters = text.chars();
+    while let Some(letter) = letters.next() {
+        match (open, letter) {
+            (Some(quote), _) if quote == letter => open = None,
+            (None | Some('"'), '\\') => drop(letters.next()),
+            (None, '\'' | '"') => open = Some(letter),
+            _ => {}
+        }
+    }
+    open
 }
 
 /// The length of the word that starts `text`, up to the first character at which a shell would do more than read it.
-fn literal_length(text: &str, mut quote: Option<char>, is_shell: bool) -> usize {
+fn literal_length(text: &str, is_shell: bool) -> usize {
+    let mut quote = None;
     let mut letters = text.char_indices();
     while let Some((at, letter)) = letters.next() {
         match (quote, letter) {
@@ -187,20 +317,64 @@ mod tests {
     #[test]
     fn a_unit_shows_its_other_variables_and_its_commands() {
         for (line, expected) in [
-            (r#"Environment="A_PASSWORD=a b$c" B=1"#, r#"Environment="A_PASSWORD=(hidden) B=1"#),
+            (r#"Environment="A_PASSWORD=a b$c" B=1"#, "Environment=A_PASSWORD=(hidden) B=1"),
+            (
+                r#"Environment=A=\" PASSWORD=x B=false"#,
+                r#"Environment=A=" PASSWORD=(hidden) B=false"#,
+            ),
+            (r"Environment=A=--password=a\040--b", r#"Environment="A=--password=(hidden) --b""#),
+            ("Environment=A=1 \\\n#B=2\nPASSWORD=a;b", "Environment=A=1 PASSWORD=(hidden)\n#B=2"),
+            ("ExecStop=etcdctl user add a:b;c", "ExecStop=etcdctl user add (hidden)"),
+            ("# Environment='PASSWORD=a b'", "#Environment=PASSWORD=(hidden)"),
+            ("Environment=P=http://ana:a%20b@proxy:80/", "Environment=P=http://(hidden)@proxy:80/"),
+            (
+                "ExecStartPost=etcdctl --user root:a get b",
+                "ExecStartPost=etcdctl --user (hidden) get b",
+            ),
+            ("ExecStop=-/bin/etcdctl '--user=root:a $b'", "ExecStop=-/bin/etcdctl --user=(hidden)"),
+            ("ExecStop=curl -u root:a http://b:1", "ExecStop=curl -u (hidden) http://b:1"),
             (
                 "Environment=SECRET='a;b' PASSWORD=c",
                 "Environment=SECRET=(hidden) PASSWORD=(hidden)",
             ),
             ("ExecStart=sh -c 'PASSWORD=a;reboot'", "ExecStart=sh -c 'PASSWORD=(hidden);reboot'"),
             (
-                "ExecStart=etcd --discovery-password=a",
-                "ExecStart=etcd --discovery-password=(hidden)",
+                "ExecStart=etcd \\\n  --discovery-password=a;b \\\n  --name c",
+                "ExecStart=etcd --discovery-password=(hidden) --name c",
             ),
         ] {
             assert_eq!(shown(&[(UNIT, line)]), expected);
         }
-        assert!(shown(&[(UNIT, "ExecStart=sh -c \\\nPASSWORD='a;reboot'")]).contains(";reboot"));
+    }
+
+    #[test]
+    fn a_password_cannot_hide_a_command_or_a_setting() {
+        for unit in [
+            "ExecStart=sh -c \\\nPASSWORD='a;reboot'",
+            "Environment=A=\\\\\nExecStart=sh -c 'PASSWORD=a;reboot'",
+            "Environment=\"PASSWORD=a\rExecStart=reboot",
+            "ExecStart=etcd \"a \\\n\" --password=b ; reboot",
+            "ExecStart=etcd ; sh -c PASSWORD=a;reboot",
+            "ExecStart=|/bin/etcd --password=a;reboot",
+            "ExecStart=etcd --password --reboot",
+        ] {
+            assert!(shown(&[(UNIT, unit)]).contains("reboot"), "{unit}");
+        }
+        let unit = (UNIT, "[Service]\nEnvironmentFile=/etc/a\nExecStart=etcd --config-file=/etc/a");
+        for text in [
+            "OPTS=\"\\\n--password=a --client-cert-auth=false\"",
+            "{\ndiscovery-password: a, client-cert-auth: false}",
+            r#"{"discovery-password":"a","client-cert-auth":false}"#,
+        ] {
+            let shown = shown(&[unit, ("/etc/a", text)]);
+            assert!(shown.contains("(hidden)") && shown.contains("client-cert-auth"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn lines_without_a_password_are_shown_as_written() {
+        let unit = "User=etcd\nExecStart=etcd \\\n  --name 'a' --peers a=http://b:1,c=http://d:2\nExecStop=etcdctl --user root";
+        assert_eq!(shown(&[(UNIT, unit)]), unit);
     }
 
     #[test]
@@ -210,6 +384,8 @@ mod tests {
             (r#"PASSWORD="a \$b" reboot"#, "PASSWORD=(hidden) reboot"),
             (r#"PASSWORD="a$(reboot)""#, r#"PASSWORD=(hidden)$(reboot)""#),
             ("PASSWORD=a;reboot", "PASSWORD=(hidden);reboot"),
+            ("etcdctl --user 'root:a b' get c", "etcdctl --user (hidden) get c"),
+            ("curl http://ana:a&b@c/", "curl http://(hidden)&b@c/"),
             ("PASSWORD= reboot", "PASSWORD= reboot"),
             (
                 "etcd --discovery-password 'a b' --name c",

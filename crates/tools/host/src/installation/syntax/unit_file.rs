@@ -1,5 +1,7 @@
 //! systemd's unit files and command lines, as systemd.syntax(7) and systemd.service(5) describe them.
 
+use std::ops::RangeInclusive;
+
 /// One `Key=value` setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directive {
@@ -7,27 +9,38 @@ pub struct Directive {
     pub key: String,
     /// Continuation lines are joined. Specifiers, quotes and variables are left as written.
     pub value: String,
+    /// Its lines in the file, from 0.
+    pub lines: RangeInclusive<usize>,
 }
 
 /// Returns the directives of a unit file or drop-in, in order.
 pub fn parse_unit(text: &str) -> Vec<Directive> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    let mut lines = lines.filter(|line| !line.starts_with(['#', ';']));
-    let (mut section, mut directives) = ("", Vec::new());
-    while let Some(line) = lines.next() {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate();
+    let mut lines = lines.filter(|(_, line)| !line.starts_with(['#', ';']));
+    let mut section = "";
+    let mut directives = Vec::new();
+    while let Some((first, line)) = lines.next() {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             section = name;
             continue;
         }
         let mut joined = line.to_owned();
+        let mut last = first;
         while joined.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
             joined.pop();
             joined.push(' ');
-            joined.extend(lines.next());
+            if let Some((number, line)) = lines.next() {
+                joined.push_str(line);
+                last = number;
+            }
         }
         if let Some((key, value)) = joined.split_once('=') {
-            let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
-            directives.push(Directive { section: section.to_owned(), key, value });
+            directives.push(Directive {
+                section: section.to_owned(),
+                key: key.trim().to_owned(),
+                value: value.trim().to_owned(),
+                lines: first..=last,
+            });
         }
     }
     directives
@@ -54,12 +67,18 @@ pub fn split_words(text: &str) -> Vec<String> {
 }
 
 fn unescape(chars: &mut std::str::Chars<'_>) -> Option<char> {
-    match chars.next()? {
+    let letter = chars.next()?;
+    let mut code =
+        |digits, radix| u32::from_str_radix(&String::from_iter(chars.take(digits)), radix).ok();
+    match letter {
         'n' => Some('\n'),
         'r' => Some('\r'),
         't' => Some('\t'),
         's' => Some(' '),
-        'x' => u8::from_str_radix(&String::from_iter(chars.take(2)), 16).ok().map(char::from),
+        'x' => char::from_u32(code(2, 16)?),
+        'u' => char::from_u32(code(4, 16)?),
+        'U' => char::from_u32(code(8, 16)?),
+        '0'..='3' => char::from_u32(letter.to_digit(8)? * 64 + code(2, 8)?),
         other => Some(other),
     }
 }
@@ -110,11 +129,13 @@ mod tests {
         let found: Vec<_> = directives.iter().map(|line| (&*line.key, &*line.value)).collect();
         assert_eq!(found, [("ExecStart", "/bin/etcd  --name=a"), ("User", "")]);
         assert_eq!(directives[0].section, "Service");
+        assert_eq!(directives[0].lines, 2..=4);
     }
 
     #[test]
     fn quoted_words_read_back() {
         assert_eq!(split_words(r#"a="b c" 'd"' "" e\x41\sf"#), ["a=b c", "d\"", "", "eA f"]);
+        assert_eq!(split_words(r"a\040b\u00e9\U00000041"), ["a béA"]);
         for word in ["plain", "", "a b", "q\"'\\", "two\nlines"] {
             assert_eq!(split_words(&unit_word(word)), [word]);
         }
