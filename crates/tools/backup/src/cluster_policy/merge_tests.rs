@@ -172,6 +172,18 @@ fn a_newcomer_adds_a_lock_only_to_a_derived_policy() {
 }
 
 #[test]
+fn a_store_without_separate_rules_still_follows_the_common_ones_after_a_merge() {
+    let store = Replica::new(Arc::new(DirectoryStore::new("/b")), None);
+    let common = "keep-daily=7 store=/b?keep-last=0";
+    for (newer, older) in [(common, "keep-daily=7"), ("keep-daily=7", common), (common, common)] {
+        let mut policy = founded_with(newer);
+        policy.absorb(&founded_with(older));
+        policy.request(&host("a"), &settings("keep-daily=90"), &settings(""));
+        assert_eq!(policy.rules().unwrap().retention_in(&store).counts(), [0, 0, 90, 0, 0]);
+    }
+}
+
+#[test]
 fn combined_policies_keep_what_each_kept_in_a_store() {
     let store = Replica::new(Arc::new(DirectoryStore::new("/b")), None);
     let weak = "keep-last=2 store=/b?keep-last=3";

@@ -133,7 +133,11 @@ impl PolicySettings {
         }
         let names = self.0.keys().chain(other.0.keys()).filter(|name| is_store_rule(name));
         for name in Vec::from_iter(names.cloned()) {
-            if let Some(rules) = other.keep_rules_under(&name) {
+            let store = &name[STORE_RULES.len()..];
+            if self.rules_of_store(store).or(other.rules_of_store(store)).is_none() {
+                // A copy of the common rules would not follow a later change of them.
+                self.0.entry(name).or_insert_with(|| NO_STORE_RULES.to_owned());
+            } else if let Some(rules) = other.keep_rules_under(&name) {
                 self.0.insert(name.clone(), self.with_keep_rules(&name, &rules));
             }
         }
