@@ -12,7 +12,7 @@ use testbed::wait::{Polling, require, until};
 use crate::setup::{SETTINGS, converse};
 use crate::support::{
     Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, Stage, StrictS3, YEARLY,
-    assert_shows, credentials, temp_dir, text,
+    assert_shows, credentials, put, temp_dir, text,
 };
 
 const POLLING: Polling = Polling::secs(60).every_ms(200);
@@ -180,7 +180,7 @@ async fn a_backup_is_stale_once_its_successor_is_late() {
 }
 
 async fn put_v2_key(cluster: &Cluster) {
-    let url = cluster.endpoints();
+    let url = &cluster.members[0].client_url;
     let line =
         format!("/usr/bin/curl -fsS --noproxy '*' -X PUT {url}/v2/keys/net/config -d value=1");
     Agent::shell(&line).await.ok();
@@ -217,6 +217,21 @@ async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() 
     let restored =
         store.backup(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))]).await;
     assert_shows(&restored.ok().stderr, &["had v2 keys"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn v2_keys_are_not_forgotten_while_their_only_server_is_down() {
+    let mut cluster = Cluster::start("3.5.1", 3).await;
+    cluster.kill(0);
+    cluster.restart_with(0, &["--enable-v2"]).await;
+    put_v2_key(&cluster).await;
+    let dir = temp_dir();
+    let agent = Agent::with_directory(dir.path()).at(&cluster);
+    agent.backup(&["now"]).await.fails(10);
+    cluster.kill(0);
+    put(&cluster.client().await, "after", "the election").await;
+    agent.backup(&["now"]).await.fails(10).prints("content   incomplete");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,18 +17,25 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The releases that can serve the v2 API.
 const RELEASES: [&str; 4] = ["3.2.", "3.3.", "3.4.", "3.5."];
 
-/// Whether the cluster serves v2 keys that its snapshots lack. `None` if no member has responded.
+/// Whether the cluster serves v2 keys that its snapshots lack. `None` if a member that has not responded may do so.
 pub async fn are_served(config: &Config, survey: &StatusSurvey) -> Option<bool> {
     // Each member has its own `--enable-v2`.
-    let answers = join_all(survey.states.iter().map(|state| serves(config, state))).await;
-    answers.into_iter().flatten().max()
+    let states = survey.states.iter().filter(|state| may_serve(state));
+    let answers = join_all(Vec::from_iter(states.map(|state| serves(config, state)))).await;
+    if answers.contains(&Some(true)) {
+        return Some(true);
+    }
+    let have_all_responded =
+        survey.states.len() >= survey.members.len() && !answers.contains(&None);
+    (answers.is_empty() || have_all_responded).then_some(false)
+}
+
+fn may_serve(state: &MemberState) -> bool {
+    RELEASES.iter().any(|release| state.version.starts_with(release))
+        && state.server != Server::Quorate
 }
 
 async fn serves(config: &Config, state: &MemberState) -> Option<bool> {
-    let has_api = RELEASES.iter().any(|release| state.version.starts_with(release));
-    if !has_api || state.server == Server::Quorate {
-        return Some(false);
-    }
     let response = Box::pin(http_get(config, &state.endpoint, "/v2/keys", TIMEOUT)).await.ok()?;
     match response.status {
         200 => {
