@@ -4,6 +4,7 @@
 //! are not copied, because an empty store may be the mount point of an unmounted disk.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_advice::{Call, Place};
@@ -12,7 +13,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::delta::{DELTA_SIZE_MAX, DeltaName};
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::resolve::restorable_revision;
-use quorate_backup::store::{SnapshotStore, while_responsive};
+use quorate_backup::store::{ReadAhead, SnapshotStore, while_responsive};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -117,18 +118,7 @@ async fn copy_missing(
     let mut n_copied = 0;
     for timeline in catalogue.timelines_of(cluster_of(&stored.timeline)) {
         for (source, offered) in sources {
-            for delta in to_copy(catalogue, offered, timeline) {
-                let read = source.get_bytes(&delta.object, DELTA_SIZE_MAX);
-                match while_responsive(*source, read).await {
-                    Ok(bytes) => {
-                        while_responsive(store, store.put_bytes(&delta.object, bytes)).await?;
-                        n_copied += 1;
-                    }
-                    Err(BackupError::Store { retryable: true, .. }) => break,
-                    // It was merged or pruned since the listing.
-                    Err(error) => tracing::debug!(%error, "cannot read a delta to copy it"),
-                }
-            }
+            n_copied += copy(to_copy(catalogue, offered, timeline), *source, store).await?;
         }
     }
     if n_copied == 0 {
@@ -137,6 +127,33 @@ async fn copy_missing(
     tracing::info!(store = %store.describe(), deltas = n_copied, "copied missing deltas");
     let catalogue = while_responsive(store, Catalogue::read(store)).await?;
     Ok(restorable_revision(&catalogue, &stored.timeline))
+}
+
+/// Returns how many were copied. Only a failure of `store` is an error.
+async fn copy<'a>(
+    deltas: Vec<&'a DeltaName>,
+    source: &dyn SnapshotStore,
+    store: &dyn SnapshotStore,
+) -> Result<usize> {
+    let is_source_down = &AtomicBool::new(false);
+    let copy_one = |delta: &'a DeltaName| async move {
+        if is_source_down.load(Ordering::Relaxed) {
+            return Ok(0);
+        }
+        match while_responsive(source, source.get_bytes(&delta.object, DELTA_SIZE_MAX)).await {
+            Ok(bytes) => {
+                while_responsive(store, store.put_bytes(&delta.object, bytes)).await?;
+                return Ok(1);
+            }
+            Err(BackupError::Store { retryable: true, .. }) => {
+                is_source_down.store(true, Ordering::Relaxed);
+            }
+            // It was merged or pruned since the listing.
+            Err(error) => tracing::debug!(%error, "cannot read a delta to copy it"),
+        }
+        Ok(0)
+    };
+    Ok(ReadAhead::new(deltas, |delta| delta.size, copy_one).finish().await?.into_iter().sum())
 }
 
 /// The deltas in `offered` with revisions that `own` lacks. Revisions that precede `own`'s deltas and newest backup do not count:

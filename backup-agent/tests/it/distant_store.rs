@@ -117,6 +117,17 @@ async fn deltas_are_read_ahead_and_applied_in_order() {
     get().await;
 }
 
+/// That takes more retries than the SDK allows all requests together by default.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn concurrent_reads_outlast_a_short_outage() {
+    let lab = Lab::start().await;
+    lab.add_deltas().await;
+    lab.server.set_fault(Fault::DeltasBusy);
+    let value = lab.agent.backup(&["get", "counter", "--raw"]).await.ok().stdout;
+    assert_eq!(value, N_OBJECTS.to_string());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_concurrent_prune_leaves_no_manifest_without_its_snapshot() {
     let lab = Lab::start().await;

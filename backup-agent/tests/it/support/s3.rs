@@ -41,13 +41,15 @@ pub enum Fault {
     SomeManifestsStay,
     /// Every request waits, and is counted meanwhile.
     Distant,
+    /// The first 32 deltas are answered by 503 four times each, as in a short outage.
+    DeltasBusy,
 }
 
 /// For each method, how many requests wait, and the most that have waited at once.
 type InFlight = Mutex<HashMap<Method, (usize, usize)>>;
 
-/// The current fault, and how many requests it has counted.
-type Faults = Mutex<(Fault, u32)>;
+/// The current fault, and how many requests it has counted: in all, and by path.
+type Faults = Mutex<(Fault, u32, HashMap<String, u32>)>;
 
 /// The server; stops with the test's runtime.
 pub struct S3Server {
@@ -94,7 +96,7 @@ impl S3Server {
         let service = builder.build();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
-        let faults = Arc::new(Mutex::new((Fault::None, 0)));
+        let faults = Arc::new(Mutex::new((Fault::None, 0, HashMap::new())));
         let in_flight = Arc::default();
         tokio::spawn(serve(listener, service, Arc::clone(&faults), Arc::clone(&in_flight)));
         Self { url, root, faults, in_flight }
@@ -107,7 +109,7 @@ impl S3Server {
 
     /// Injects this fault from now on.
     pub fn set_fault(&self, fault: Fault) {
-        *self.faults.lock().expect("the lock") = (fault, 0);
+        *self.faults.lock().expect("the lock") = (fault, 0, HashMap::new());
     }
 
     /// The most requests that [`Fault::Distant`] has delayed at once since the last call.
@@ -170,7 +172,7 @@ async fn delay(in_flight: &InFlight, method: Method) {
 }
 
 fn fault(faults: &Faults, request: &hyper::Request<hyper::body::Incoming>) -> Option<StatusCode> {
-    let (fault, n_counted) = &mut *faults.lock().expect("the lock");
+    let (fault, n_counted, by_path) = &mut *faults.lock().expect("the lock");
     let is_write = request.method() == Method::PUT;
     let deletes_manifest =
         request.method() == Method::DELETE && request.uri().path().ends_with(".manifest.json");
@@ -183,6 +185,12 @@ fn fault(faults: &Faults, request: &hyper::Request<hyper::body::Incoming>) -> Op
         Fault::SomeManifestsStay if deletes_manifest => {
             *n_counted += 1;
             n_counted.is_multiple_of(10).then_some(StatusCode::FORBIDDEN)
+        }
+        Fault::DeltasBusy if request.uri().path().contains("/deltas/") => {
+            let first = if by_path.len() < 32 { 0 } else { 4 };
+            let n_requests = by_path.entry(request.uri().path().to_owned()).or_insert(first);
+            *n_requests += 1;
+            (*n_requests <= 4).then_some(StatusCode::SERVICE_UNAVAILABLE)
         }
         Fault::Flaky => {
             *n_counted += 1;

@@ -53,15 +53,16 @@ fn is_cold(metrics: &str) -> Option<bool> {
 }
 
 /// Has each `cold` member that a majority of the `voters` needs stream a snapshot, which is discarded. They do so in turn,
-/// because commits would wait if the disks of a majority were busy.
+/// because commits would wait if the disks of a majority were busy. Each is tried once, and removed from `cold`.
 pub(super) async fn warm(
     client: &Client,
     survey: &StatusSurvey,
     voters: &[&MemberState],
-    cold: &[u64],
+    cold: &mut Vec<u64>,
 ) {
     for state in needed(survey, voters) {
-        if cold.contains(&state.member_id) {
+        if let Some(position) = cold.iter().position(|id| *id == state.member_id) {
+            cold.remove(position);
             let _ = timeout(HASH_TIMEOUT, Box::pin(read_database(client, survey, state))).await;
         }
     }

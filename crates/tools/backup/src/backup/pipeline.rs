@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::OptionFuture;
 use jiff::Timestamp;
 use quorate_client::{Client, MaintenanceClient, MemberError};
@@ -95,14 +96,17 @@ async fn run(
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
     let included = included::pack(&options.include, &options.packing.keys, spool.path()).await?;
-    let survey = StatusSurvey::make(client).await?;
+    let members = async {
+        let survey = StatusSurvey::make(client).await?;
+        let (installation, cold) =
+            tokio::join!(local_member::describe(&survey), cold_members(client, &survey));
+        Ok::<_, BackupError>((survey, installation, cold))
+    };
     // Read the catalogue before taking the snapshot. Otherwise another agent could store a newer backup in between, and
     // the cluster would appear to have gone back to an earlier revision.
-    let (catalogue, installation, cold) = tokio::join!(
-        Catalogue::read(store),
-        local_member::describe(&survey),
-        Box::pin(cold_members(client, &survey))
-    );
+    let catalogue = Catalogue::read(store).map(Ok);
+    let ((survey, installation, mut cold), catalogue) =
+        tokio::try_join!(Box::pin(members), catalogue)?;
     let catalogue = catalogue?;
     Box::pin(check_store(store, &catalogue, &survey, options)).await?;
     let v2_keys =
@@ -110,7 +114,6 @@ async fn run(
     let context = Context {
         client,
         survey: &survey,
-        cold: &cold,
         store,
         catalogue: &catalogue,
         options,
@@ -127,7 +130,7 @@ async fn run(
     let (mut last_disputed, mut suspects) = (None, reported_corrupt(&catalogue, &survey));
     for (number, state) in selection.ranked.iter().enumerate() {
         let file = spool.path().join(format!("snapshot-{number}.db"));
-        match context.take_from(state, &suspects, &file, started_at).await {
+        match context.take_from(state, &suspects, &mut cold, &file, started_at).await {
             Ok((manifest, placement, object)) if manifest.is_valid_backup() => {
                 let manifest = Manifest { included, installation, v2_keys, ..manifest };
                 let uploading =
@@ -203,7 +206,6 @@ pub fn disputed(manifest: &Manifest) -> BackupError {
 struct Context<'a> {
     client: &'a Client,
     survey: &'a StatusSurvey,
-    cold: &'a [u64],
     store: &'a dyn SnapshotStore,
     catalogue: &'a Catalogue,
     options: &'a BackupOptions,
@@ -242,10 +244,11 @@ impl Context<'_> {
         &self,
         state: &MemberState,
         suspects: &[u64],
+        cold: &mut Vec<u64>,
         file: &Path,
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement, Packed)> {
-        let Self { client, survey, cold, store, catalogue, options, watch_link, quorum } = *self;
+        let Self { client, survey, store, catalogue, options, watch_link, quorum } = *self;
         self.require_space(state, file.parent().unwrap_or(file))?;
         let voters = voters(survey, Some(state.member_id), suspects);
         warm(client, survey, &voters, cold).await;

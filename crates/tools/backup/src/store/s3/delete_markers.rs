@@ -62,7 +62,7 @@ impl S3Store {
 
     /// Whether the bucket may have Object Lock. Without the lock flags this queries the bucket, because the operator
     /// who restores may not know that the backups were locked.
-    async fn may_have_locks(&self) -> Result<bool> {
+    pub(super) async fn may_have_locks(&self) -> Result<bool> {
         let known = self.hidden.cache().may_have_locks;
         if let Some(known) = known.or(self.lock().map(|_| true)) {
             return Ok(known);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use bytes::Bytes;
+use futures::FutureExt;
 use jiff::Timestamp;
 use quorate_advice::Flag;
 use quorate_advice::progress::Progress;
@@ -137,8 +138,11 @@ impl SnapshotStore for S3Store {
 
     async fn list(&self) -> Result<Vec<StoredObject>> {
         let prefix = self.key_prefix();
+        // The answer is cached for `list_hidden`, which asks again after a failure.
+        let locks = Box::pin(self.may_have_locks()).map(|_| Ok(()));
+        let (listed, ()) = tokio::try_join!(Box::pin(self.list_prefix(&prefix)), locks)?;
         let mut objects = Vec::new();
-        for object in Box::pin(self.list_prefix(&prefix)).await? {
+        for object in listed {
             if let Some(name) = object.key().and_then(|key| key.strip_prefix(&prefix)) {
                 objects.push(StoredObject {
                     archive_class: archive_class(&object),
