@@ -1,9 +1,10 @@
 //! What listing and undoing a large mistake costs etcd, and what it must survive.
 
+use std::collections::BTreeSet;
 use std::sync::Once;
 
 use quorate_client::{Client, http_get};
-use quorate_keyspace::restore::{Journal, Options, Outcome, Plan, execute};
+use quorate_keyspace::restore::{Journal, LeasePolicy, Options, Outcome, Plan, execute};
 use quorate_keyspace::{LiveView, Progress, Selection, View};
 use quorate_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
 use testbed::Process;
@@ -48,6 +49,8 @@ async fn metric(client: &Client, start: &str) -> u64 {
 
 const EVENTS: &str = "etcd_debugging_mvcc_events_total";
 const RANGES: &str = r#"grpc_server_started_total{grpc_method="Range""#;
+const TXNS: &str = r#"grpc_server_started_total{grpc_method="Txn""#;
+const BYTES_SENT: &str = "etcd_network_client_grpc_sent_bytes_total";
 
 async fn plan(stage: &Stage, source: LiveView, options: Options) -> Plan {
     let all = Selection::Prefix("/".into());
@@ -143,6 +146,42 @@ async fn owners_are_written_before_their_dependents() {
     let revisions = Vec::from_iter(entries.iter().map(|entry| entry.mod_revision));
     let (dependents, owners) = revisions.split_at(500);
     assert!(owners.len() == 500 && owners.iter().max() <= dependents.iter().min());
+}
+
+#[tokio::test]
+async fn scattered_keys_are_read_without_those_between_them() {
+    let stage = start("3.7.4").await;
+    load(&stage.client, numbered("/app/", 5000)).await;
+    let listed = numbered("/app/", 5000).step_by(51).map(|(key, _)| key.into());
+    let mut keys = BTreeSet::from_iter(listed);
+    let expected = Vec::from_iter(keys.clone());
+    keys.insert("/app/50/absent".into());
+    let sent_before = metric(&stage.client, BYTES_SENT).await;
+    let view = View::Live(pin(&stage).await);
+    let entries = view.entries(&Selection::Keys(keys), &Progress::default()).await.expect("keys");
+    assert_eq!(Vec::from_iter(entries.into_iter().map(|entry| entry.key)), expected);
+    let sent = metric(&stage.client, BYTES_SENT).await - sent_before;
+    assert!(sent < 50_000, "{sent} bytes");
+}
+
+#[tokio::test]
+async fn an_expired_lease_does_not_slow_the_other_keys_down() {
+    let stage = start("3.7.4").await;
+    let lease = stage.client.lease().grant(600, 0).await.expect("a lease").id;
+    let leased = PutRequest { key: "/a".into(), lease, ..PutRequest::default() };
+    stage.client.kv().put(leased).await.expect("written");
+    load(&stage.client, numbered("/app/", 2000)).await;
+    let source = pin(&stage).await;
+    delete_prefix(&stage.client, "/a").await;
+    let source_cluster = Some(source.cluster_id());
+    let options = Options { leases: LeasePolicy::Keep, source_cluster, ..Options::default() };
+    let plan = plan(&stage, source, options).await;
+    stage.client.lease().revoke(lease).await.expect("revoked");
+    let n_before = metric(&stage.client, TXNS).await;
+    let outcome = run(&stage, &plan, Progress::default()).await;
+    assert_eq!((outcome.written, outcome.skipped.len()), (2000, 1));
+    let n_txns = metric(&stage.client, TXNS).await - n_before;
+    assert!(n_txns < 100, "{n_txns} transactions");
 }
 
 async fn deletions(agent: &Agent, prefix: &str) -> Vec<u64> {

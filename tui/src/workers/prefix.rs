@@ -128,6 +128,10 @@ impl Reader<'_> {
     /// runs out of time or entries, or if a read fails. A gap always follows an entry, so that reading the gaps one
     /// after another ends, however slow the cluster is.
     async fn list_from(&mut self, prefix: &[u8], from: Vec<u8>) -> Result<Vec<Entry>, ReadError> {
+        // The first count can be slow on an idle member, and a pause after it would use up the listing's time.
+        if let KeySource::Cluster(source) = &mut self.source {
+            source.keep_turn().await;
+        }
         let mut entries = Vec::new();
         let (mut n_left, mut keys) = self.read(from.clone(), LIMIT_SMALL).await?;
         let begun = Instant::now();

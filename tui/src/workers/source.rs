@@ -7,7 +7,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, EtcdError};
-use quorate_keyspace::Pacer;
+use quorate_keyspace::{Pacer, Turn};
 
 /// After this long without a response, the next member is tried in parallel.
 const HEDGE_DELAY: Duration = Duration::from_millis(150);
@@ -26,6 +26,7 @@ pub struct Source {
     is_chosen: bool,
     /// Shared by all queries, so that a new query does not cut a pause short.
     pub pacer: Pacer,
+    turn: Option<Turn>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +59,7 @@ impl Source {
     pub fn new(client: &Client, endpoints: &[String], pacer: Pacer) -> Self {
         let with_deadline = client.with_timeout(Some(READ_TIMEOUT));
         let members = endpoints.iter().filter_map(|url| with_deadline.at(url).ok()).collect();
-        Self { members, is_chosen: false, pacer }
+        Self { members, is_chosen: false, pacer, turn: None }
     }
 
     /// A responding member, for a series of requests.
@@ -88,7 +89,20 @@ impl Source {
             })
             .await?;
         }
-        Ok(self.pacer.run(self.chosen()?.kv().range(request)).await?)
+        let member = self.chosen()?;
+        Ok(self.paced(Box::pin(member.kv().range(request))).await?)
+    }
+
+    async fn paced<T>(&mut self, request: impl Future<Output = T>) -> T {
+        match &mut self.turn {
+            Some(turn) => turn.run(request).await,
+            None => self.pacer.run(request).await,
+        }
+    }
+
+    /// Postpones the pauses between scans until this query has ended. Nothing else can use the pacer until then.
+    pub async fn keep_turn(&mut self) {
+        self.turn = Some(self.pacer.turn().await);
     }
 
     /// Reads a single key from the first member that responds.
@@ -105,7 +119,8 @@ impl Source {
 
     /// Sends a small transaction that only reads.
     pub async fn txn(&mut self, request: pb::TxnRequest) -> Result<pb::TxnResponse, ReadError> {
-        Ok(self.pacer.run(self.chosen()?.kv().txn(request)).await?)
+        let member = self.chosen()?;
+        Ok(self.paced(Box::pin(member.kv().txn(request))).await?)
     }
 
     /// Tries each member in turn, as soon as the previous one has failed or is slow.

@@ -1,4 +1,4 @@
-//! Lists and searches so many keys that the dashboard must not count them all for each row.
+//! Lists and searches so many keys that the dashboard counts each folder alone.
 
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;

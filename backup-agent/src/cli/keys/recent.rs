@@ -80,7 +80,7 @@ impl Search<'_> {
         let is_deletion =
             |found: &Candidate| !matches!(found.undo.keys, Keys::One(_, ChangeKind::Changed));
         let is_gone =
-            !candidates.iter().any(is_deletion) && live.entries(self.selection).await?.is_empty();
+            !candidates.iter().any(is_deletion) && !live.view.has_keys_now(self.selection).await?;
         let needs_backups = candidates.is_empty() || is_gone;
         if candidates.is_empty() {
             store_error = store_error.or(recorded.shortfall);

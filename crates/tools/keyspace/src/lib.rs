@@ -29,7 +29,7 @@ mod view;
 pub use entry::{Change, ChangeKind, Entry};
 pub use error::{Error, Result};
 pub use file::{ChangeWriter, FileView};
-pub use live::{LiveView, Pacer, Seeker};
+pub use live::{LiveView, Pacer, Seeker, Turn};
 pub use namespace::Namespace;
 pub use progress::{Progress, Unit};
 pub use quorate_storage::data_dir_of_database;

@@ -9,7 +9,7 @@ use quorate_client::{from_key_end, prefix_end};
 
 use crate::Namespace;
 
-/// Up to this many listed keys are requested one by one. More are read as the range that spans them.
+/// Up to this many listed keys are requested one by one. More are read as the range that spans them, unless it has far more keys.
 const SINGLE_READS_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

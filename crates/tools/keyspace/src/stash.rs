@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_etcd_files::disk::{Disk, OsDisk};
+use quorate_etcd_files::wal::SEGMENT_BYTES;
 
 use crate::{Entry, Error, Result};
 
 /// Beyond this, the values move to a file.
 const MEMORY_BYTES: usize = 16 << 20;
-/// The disk may be a member's, which exits if it cannot create its next WAL segment.
-const RESERVE_BYTES: u64 = 64_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Stash {
@@ -56,7 +55,8 @@ impl Stash {
 
     fn spill(&mut self) -> io::Result<()> {
         std::fs::create_dir_all(&self.directory)?;
-        if OsDisk.free_bytes(&self.directory)? < RESERVE_BYTES + self.recent.len() as u64 {
+        // The disk may be a member's, which exits if it cannot create its next WAL segment.
+        if OsDisk.free_bytes(&self.directory)? < SEGMENT_BYTES + self.recent.len() as u64 {
             let what = format!("{} has too little free space", self.directory.display());
             return Err(io::Error::new(io::ErrorKind::StorageFull, what));
         }

@@ -62,6 +62,14 @@ impl View {
         }
     }
 
+    /// Whether the source has a selected key. A cluster is read at its current revision, which no compaction has removed.
+    pub async fn has_keys_now(&self, selection: &Selection) -> Result<bool> {
+        match self {
+            Self::File(_) => Ok(!self.entries(selection, &Progress::default()).await?.is_empty()),
+            Self::Live(view) => view.has_keys_now(selection).await,
+        }
+    }
+
     /// The value of one of this view's entries.
     pub async fn value(&self, entry: &Entry) -> Result<Bytes> {
         let value = match self {

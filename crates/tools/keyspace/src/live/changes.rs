@@ -95,6 +95,10 @@ impl ChangeReader {
         self.complete_after
     }
 
+    pub fn seen(&self) -> i64 {
+        self.seen
+    }
+
     /// Visits the changes up to `revision`, and possibly later ones.
     pub async fn read_until(
         &mut self,
@@ -117,6 +121,11 @@ impl ChangeReader {
             && let Some(Some(message)) = self.watcher.next().now_or_never()
         {
             self.take(message, &mut visit)?;
+        }
+        if self.may_ask_progress
+            && let Some(requests) = self.watcher.progress()
+        {
+            requests.request();
         }
         Ok(())
     }

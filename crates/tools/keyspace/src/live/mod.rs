@@ -8,6 +8,6 @@ mod view;
 mod window;
 
 pub(crate) use changes::{ChangeReader, Wanted};
-pub use pacer::Pacer;
+pub use pacer::{Pacer, Turn};
 pub use view::LiveView;
 pub use window::Seeker;

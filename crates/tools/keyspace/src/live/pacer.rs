@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
 /// A member that responds within this time is not busy.
@@ -16,21 +16,60 @@ pub struct Pacer {
     resume_at: Arc<Mutex<Option<Instant>>>,
 }
 
+/// The right to send requests. Their pauses add up, and follow the last one.
+pub struct Turn {
+    resume_at: OwnedMutexGuard<Option<Instant>>,
+    pause: Duration,
+}
+
 impl Pacer {
-    /// Waits for its turn, and runs `request`. Failures count too, because a timeout is the slowest response.
+    pub async fn turn(&self) -> Turn {
+        let resume_at = self.resume_at.clone().lock_owned().await;
+        if let Some(at) = *resume_at {
+            tokio::time::sleep_until(at).await;
+        }
+        Turn { resume_at, pause: Duration::ZERO }
+    }
+
+    /// Waits for its turn, and runs `request`.
     pub fn run<T>(&self, request: impl Future<Output = T>) -> impl Future<Output = T> {
         // An RPC's future has kilobytes, and an `async fn` would hold it twice.
         let request = Box::pin(request);
-        async move {
-            let mut resume_at = self.resume_at.lock().await;
-            if let Some(at) = *resume_at {
-                tokio::time::sleep_until(at).await;
-            }
-            let started = Instant::now();
-            let outcome = request.await;
-            let took = started.elapsed();
-            *resume_at = (took > FAST).then(|| Instant::now() + took);
-            outcome
+        async move { self.turn().await.run(request).await }
+    }
+}
+
+impl Turn {
+    /// Failures count too, because a timeout is the slowest response.
+    pub async fn run<T>(&mut self, request: impl Future<Output = T>) -> T {
+        let started = Instant::now();
+        let outcome = request.await;
+        let took = started.elapsed();
+        if took > FAST {
+            self.pause += took;
         }
+        *self.resume_at = (!self.pause.is_zero()).then(|| Instant::now() + self.pause);
+        outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_pauses_of_a_turn_follow_its_last_request() {
+        let pacer = Pacer::default();
+        let started = Instant::now();
+        let mut turn = pacer.turn().await;
+        for took in [2 * FAST, FAST, 3 * FAST] {
+            turn.run(sleep(took)).await;
+        }
+        assert_eq!(started.elapsed(), 6 * FAST);
+        drop(turn);
+        pacer.run(async {}).await;
+        assert_eq!(started.elapsed(), 11 * FAST);
     }
 }

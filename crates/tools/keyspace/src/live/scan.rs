@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::future::try_join_all;
 use quorate_client::{ClientError, Code, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -26,6 +28,9 @@ const PAUSE_FACTOR: u32 = 2;
 const QUICK: Duration = Duration::from_millis(100);
 /// etcd cannot limit a response by size. A database of this size bounds it as 500 of etcd's largest values do.
 const SMALL_DATABASE_BYTES: i64 = 750 << 20;
+/// A request for one key costs etcd about as much as this many keys in a page.
+const SPARSE_FACTOR: u64 = 32;
+const KEYS_AT_ONCE: usize = 64;
 
 pub(super) struct Scan {
     view: LiveView,
@@ -79,11 +84,32 @@ impl Scan {
                     return Ok(self.revision());
                 }
                 let (keys, n_counted) = next?;
+                if let Selection::Keys(listed) = selection
+                    && n_counted > SPARSE_FACTOR * listed.len() as u64
+                {
+                    return Box::pin(self.read_each(listed, visit)).await;
+                }
                 page = keys;
                 total += n_counted;
             }
         }
         _ = visit(&page, total);
+        Ok(self.revision())
+    }
+
+    /// For listed keys that are few among those of their range.
+    async fn read_each(
+        &self,
+        keys: &BTreeSet<Bytes>,
+        mut visit: impl FnMut(&[KeyValue], u64) -> ControlFlow<()> + Send,
+    ) -> Result<i64> {
+        for group in Vec::from_iter(keys).chunks(KEYS_AT_ONCE) {
+            let reads = Vec::from_iter(group.iter().map(|key| self.view.get(key)));
+            let found = self.view.pacer.run(try_join_all(reads)).await?;
+            if visit(&Vec::from_iter(found.into_iter().flatten()), keys.len() as u64).is_break() {
+                break;
+            }
+        }
         Ok(self.revision())
     }
 

@@ -131,6 +131,18 @@ impl LiveView {
         Ok(entries)
     }
 
+    /// Whether the cluster has a selected key now, which may be after the pinned revision.
+    pub(crate) async fn has_keys_now(&self, selection: &Selection) -> Result<bool> {
+        let now = Self { is_keys_only: true, ..Self::pin(&self.client, selection).await? };
+        let mut has_keys = false;
+        let visit = |page: &[KeyValue], _| {
+            has_keys = page.iter().any(|kv| selection.contains(&kv.key));
+            if has_keys { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        now.scan_pages(selection, visit).await?;
+        Ok(has_keys)
+    }
+
     pub(crate) async fn get(&self, key: &Bytes) -> Result<Option<KeyValue>> {
         let request =
             pb::RangeRequest { key: key.clone(), revision: self.revision, ..Default::default() };

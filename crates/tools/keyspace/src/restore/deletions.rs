@@ -49,7 +49,11 @@ impl Deletions {
     pub fn poll(&mut self) -> Result<()> {
         let Self { absent, reader: Some(reader), found, .. } = self else { return Ok(()) };
         let read = reader.read_arrived(|change| note(absent, found, change));
-        self.settle(read)
+        let seen = reader.seen();
+        self.settle(read)?;
+        // After an error, a new watch then need not read the restore's own writes.
+        self.resume_after = self.resume_after.max(seen - 1);
+        Ok(())
     }
 
     /// Call this after an error, because the watch's member may have stopped responding.

@@ -134,6 +134,8 @@ struct Executor<'a> {
     deletions: Deletions,
     needs_history_check: bool,
     batch_steps: usize,
+    /// The server's limit, as far as it is known.
+    batch_steps_max: usize,
     batch_bytes: usize,
     /// Grows while the batches succeed.
     wave_batches: usize,
@@ -158,6 +160,7 @@ impl<'a> Executor<'a> {
             ranks,
             needs_history_check: true,
             batch_steps: BATCH_STEPS,
+            batch_steps_max: BATCH_STEPS,
             batch_bytes: BATCH_BYTES,
             wave_batches: 1,
             quota_credit: 0,
@@ -185,7 +188,12 @@ impl<'a> Executor<'a> {
         let kv = self.client.kv();
         let responses = join_all(wave.iter().map(|batch| kv.txn(guarded(&batch.records)))).await;
         let has_succeeded = responses.iter().all(|it| it.as_ref().is_ok_and(|it| it.succeeded));
-        self.wave_batches = if has_succeeded { WAVE_BATCHES.min(self.wave_batches * 2) } else { 1 };
+        if has_succeeded {
+            self.wave_batches = WAVE_BATCHES.min(self.wave_batches * 2);
+            self.batch_steps = self.batch_steps_max.min(self.batch_steps * 2);
+        } else {
+            self.wave_batches = 1;
+        }
         // Every response is recorded, also after an error.
         let mut outcome = Ok(());
         for (batch, response) in wave.iter().zip(responses) {
@@ -309,8 +317,12 @@ impl<'a> Executor<'a> {
             (Some(EtcdError::LeaseNotFound), 1) => {
                 self.journal.mark(steps, Status::LeaseExpired, 0)?
             }
-            (Some(EtcdError::TooManyOps | EtcdError::LeaseNotFound), count @ 2..) => {
+            (Some(EtcdError::LeaseNotFound), count @ 2..) => {
+                self.batch_steps = self.batch_steps_max.min(count / 2 * group_size);
+            }
+            (Some(EtcdError::TooManyOps), count @ 2..) => {
                 self.batch_steps = count / 2 * group_size;
+                self.batch_steps_max = self.batch_steps;
             }
             _ if is_rejected => return Err(error.into()),
             _ => {
