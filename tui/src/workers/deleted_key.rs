@@ -30,14 +30,20 @@ pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<De
     let from = (current - FULL_SCAN_REVISIONS).max(1);
     let member = source.best().await?;
     let full_scan = Box::pin(last_deletion(&member, key, from));
-    match tokio::time::timeout(FULL_SCAN_TIMEOUT, full_scan).await {
-        Ok(Ok(Some(at))) => Ok(match key_state_at(source, key, at - 1).await? {
-            Found::Value(value) => Some(Deleted { value, at, is_last: true }),
-            Found::Nothing | Found::Compacted => None,
-        }),
-        Ok(Ok(None)) => sample_history(source, key, from).await,
-        Ok(Err(_)) | Err(_) => sample_history(source, key, current).await,
-    }
+    let failure = match tokio::time::timeout(FULL_SCAN_TIMEOUT, full_scan).await {
+        Ok(Ok(Some(at))) => {
+            return Ok(match key_state_at(source, key, at - 1).await? {
+                Found::Value(value) => Some(Deleted { value, at, is_last: true }),
+                Found::Nothing | Found::Compacted => None,
+            });
+        }
+        Ok(Ok(None)) => return sample_history(source, key, from).await,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no result within {FULL_SCAN_TIMEOUT:?}"),
+    };
+    // Samples can miss a short-lived key.
+    let unknown = format!("the key does not exist, and its history could not be read: {failure}");
+    sample_history(source, key, current).await?.map(Some).ok_or(ReadError::Failed(unknown))
 }
 
 /// The revision of the key's last change after `after`, if that is a deletion.

@@ -19,6 +19,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Switch members after this long without a message.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Each further member gets twice as long, up to this. A large deletion is one message, which every member sends slowly.
+const PATIENCE_MAX: Duration = Duration::from_secs(80);
+
 /// Sends the changes from `revision` on (0 means now) until the task is cancelled. A slow screen applies backpressure
 /// instead of growing a queue.
 pub(super) async fn watch(client: &Client, prefix: Vec<u8>, revision: i64, replier: &Replier) {
@@ -34,11 +37,15 @@ pub(super) async fn watch(client: &Client, prefix: Vec<u8>, revision: i64, repli
         let mut watcher = client.watch().start(options);
         // A watch that starts in the past may be slow to send its first events, so it stays on its member until then.
         let mut may_switch = start_at == 0;
+        let mut patience = IDLE_TIMEOUT;
         while let Some(message) =
-            next_message(&mut watcher, replier, &mut is_silent, may_switch).await
+            next_message(&mut watcher, replier, &mut is_silent, may_switch, &mut patience).await
         {
             let was_silent = std::mem::take(&mut is_silent);
-            may_switch |= message.as_ref().is_ok_and(|message| !message.created);
+            if message.as_ref().is_ok_and(|message| !message.created) {
+                may_switch = true;
+                patience = IDLE_TIMEOUT;
+            }
             let reply = match message {
                 Ok(message) if message.events.is_empty() => {
                     if was_silent && !replier.send(Ok(Reply::Watch(WatchUpdate::Begun))).await {
@@ -64,13 +71,14 @@ pub(super) async fn watch(client: &Client, prefix: Vec<u8>, revision: i64, repli
     }
 }
 
-/// Waits for the next message. After `IDLE_TIMEOUT` without one, sets `is_silent`, notifies the screen and, if
-/// `may_switch`, moves the watch to another member.
+/// Waits for the next message. After `IDLE_TIMEOUT` without one, sets `is_silent` and notifies the screen. After
+/// `patience`, if `may_switch`, moves the watch to another member.
 async fn next_message(
     watcher: &mut Watcher,
     replier: &Replier,
     is_silent: &mut bool,
     may_switch: bool,
+    patience: &mut Duration,
 ) -> Option<Result<pb::WatchResponse, ClientError>> {
     loop {
         let (progress, since) = (watcher.progress(), Instant::now());
@@ -90,12 +98,13 @@ async fn next_message(
                 if !std::mem::replace(is_silent, true) {
                     replier.send(Ok(Reply::Watch(WatchUpdate::Silent))).await;
                 }
-                if is_progress_requested && may_switch {
+                if is_progress_requested && may_switch && since.elapsed() >= *patience {
                     break;
                 }
             }
         }
         watcher.move_on();
+        *patience = PATIENCE_MAX.min(*patience * 2);
     }
 }
 

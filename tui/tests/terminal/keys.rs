@@ -5,6 +5,7 @@ use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::temporary::Cluster;
+use testbed::{Version, reference};
 use unicode_width::UnicodeWidthStr;
 
 use crate::actions::{confirm, quit};
@@ -188,6 +189,27 @@ fn a_deleted_key_that_is_older_than_the_compaction_is_restored() {
     scene.enter(":key /old", "DELETED");
     make(&scene, "a");
     assert_eq!(scene.value("/old"), "kept\n");
+}
+
+/// This release has the dashboard watch all keys, which the user may not.
+#[test]
+fn a_history_that_cannot_be_read_is_not_reported_as_empty() {
+    let scene = Scene::new(one_member(&reference(Version::V3_4_23, "etcd")), 160, 44);
+    for line in [
+        "put /app/a x",
+        "user add root:a",
+        "user grant-role root root",
+        "role add app",
+        "role grant-permission app read /app/ --prefix",
+        "user add ana:b",
+        "user grant-role ana app",
+        "auth enable",
+    ] {
+        scene.etcdctl(line);
+    }
+    let password = scene.write("password", "b");
+    scene.connect(&format!("--user ana --password-file {}", password.display()));
+    scene.enter(":key /app/gone", "its history could not be read");
 }
 
 /// The dashboard is killed or quit while an action waits between steps. Later starts report the finished and remaining
