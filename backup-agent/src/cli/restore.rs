@@ -30,7 +30,7 @@ use super::selection::{StateFlags, required_store};
 const COMMAND: [&str; 2] = ["backup", "restore"];
 
 /// etcd allocates the WAL segment that it writes, and the next one.
-const ETCD_START_BYTES: u64 = 2 * 64_000_000;
+const ETCD_START_BYTES: u64 = 2 * quorate_etcd_files::wal::SEGMENT_BYTES;
 
 #[derive(Args, Debug)]
 #[command(mut_arg("id", |id| id.required_unless_present("from_file")))]

@@ -131,17 +131,6 @@ async fn five_members_need_two_hashes_and_a_corrupt_one_stays_reported() {
     assert_eq!(proof["answers"][0]["outcome"], "different");
 }
 
-/// Drops a member's mapped database from its memory, with `process_madvise(MADV_PAGEOUT)`. Needs root.
-fn page_out(member: &testbed::Member) {
-    let script = r#"open my $maps, "<", "/proc/$ARGV[0]/maps" or die $!;
-        my ($start) = map { /^(\w+)-.*snap\/db$/ ? hex $1 : () } <$maps>;
-        my $range = pack("QQ", $start, -s $ARGV[1]);
-        syscall(440, syscall(434, $ARGV[0] + 0, 0), $range, 1, 21, 0) > 0 or die $!"#;
-    let mut perl = std::process::Command::new("perl");
-    perl.args(["-e", script, &member.process.pid().expect("it runs").to_string()]);
-    testbed::output(perl.arg(member.data_dir.join("member/snap/db"))).expect("paged out");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_cold_member_streams_its_database_before_it_hashes() {
@@ -149,7 +138,7 @@ async fn a_cold_member_streams_its_database_before_it_hashes() {
     put_many(&lab.cluster.client().await, "large", 128, 1 << 20).await;
     // Both followers have applied the writes once they have served a backup.
     Agent::with_directory(lab.store.path()).at(&lab.cluster).back_up().await;
-    lab.cluster.members.iter().for_each(page_out);
+    lab.cluster.members.iter().try_for_each(testbed::Member::evict_database).expect("evicted");
     // The next hash warms one follower. The other is then the source, whichever has the higher revision.
     for n_snapshots in [2, 1] {
         let before = requests(&lab.cluster).await;

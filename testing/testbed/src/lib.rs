@@ -15,6 +15,7 @@ mod namespace;
 mod notes;
 pub mod outages;
 mod output;
+mod page_cache;
 mod pki;
 mod port;
 mod printed;

@@ -1,10 +1,8 @@
 //! The tasks on a store: a backup, a restore, `backup get` and `prune`.
 
 use std::fs::{self, File};
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use rustix::fs::{Advice, fadvise};
 use serde_json::Value;
 use testbed::Member;
 
@@ -32,22 +30,20 @@ pub const SCRIPT: Tool = Tool {
         etcdutl snapshot restore db --data-dir data; rm db",
 };
 
-/// `process_madvise(MADV_PAGEOUT)` with a PID, an address and a length. Rust's libraries have no safe binding.
-const PAGE_OUT: &str = r#"my ($pid, $start, $length) = map { $_ + 0 } @ARGV;
-    my $range = pack("QQ", $start, $length);
-    syscall(440, syscall(434, $pid, 0), $range, 1, 21, 0) > 0 or die "process_madvise: $!\n""#;
-
 pub fn warm(scene: &Scene<'_>, side: Side) -> Result<Measurement> {
     for member in &scene.cluster.members {
-        std::io::copy(&mut database(member)?, &mut File::create("/dev/null")?)?;
+        std::io::copy(&mut File::open(member.database())?, &mut File::create("/dev/null")?)?;
     }
     back_up(scene, side)
 }
 
 pub fn cold(scene: &Scene<'_>, side: Side) -> Result<Measurement> {
-    // Only clean pages can be evicted.
-    rustix::fs::sync();
-    scene.cluster.members.iter().try_for_each(evict).context("cannot evict the page cache")?;
+    scene
+        .cluster
+        .members
+        .iter()
+        .try_for_each(Member::evict_database)
+        .context("cannot evict the page cache")?;
     let before = bytes_from_disk(scene)?;
     let measurement = back_up(scene, side)?;
     let read = bytes_from_disk(scene)? - before;
@@ -78,22 +74,6 @@ pub fn check_backup(scene: &Scene<'_>) -> Result<()> {
     let verdict = &backup.manifest()["proof"]["verdict"];
     ensure!(verdict == "confirmed", "the backup is {verdict}");
     Ok(())
-}
-
-fn database(member: &Member) -> Result<File> {
-    Ok(File::open(member.data_dir.join("member/snap/db"))?)
-}
-
-/// `fadvise` alone would leave the pages that etcd has mapped. Needs root.
-fn evict(member: &Member) -> Result<()> {
-    let pid = member.process.pid()?;
-    let file = database(member)?;
-    let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
-    let mapping = maps.lines().find(|line| line.ends_with("/snap/db")).context("no mapping")?;
-    let start = u64::from_str_radix(mapping.split('-').next().unwrap_or_default(), 16)?;
-    let numbers = [pid.into(), start, file.metadata()?.len()].map(|n: u64| n.to_string());
-    testbed::output(Command::new("perl").args(["-e", PAGE_OUT]).args(numbers))?;
-    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
 fn bytes_from_disk(scene: &Scene<'_>) -> Result<u64> {

@@ -11,12 +11,11 @@ use std::time::Duration;
 use quorate_advice::text::bytes;
 use quorate_advice::{Hint, Tip};
 use quorate_etcd_files::disk::{Disk, OsDisk};
+use quorate_etcd_files::wal::SEGMENT_BYTES;
 
 use super::spool::Spool;
 use crate::error::{BackupError, Result};
 
-/// etcd preallocates its WAL in files of this size, and exits if it cannot create the next one.
-const SEGMENT_BYTES: u64 = 64_000_000;
 /// How much is written between two checks of the reserve.
 const CHECK_EVERY_BYTES: u64 = 1 << 20;
 const WATCH_EVERY: Duration = Duration::from_millis(50);
@@ -142,7 +141,7 @@ impl Job<'_> {
     }
 }
 
-/// What stays free on the disk of `path`. A service or a pod cannot always see the member, so a disk counts as its disk
+/// What stays free on the disk of `path`, because etcd exits if it cannot create its next WAL segment. A service or a pod cannot always see the member, so a disk counts as its disk
 /// if it is large enough for one, and its other files are at least as large as one WAL segment.
 pub fn reserve(path: &Path) -> u64 {
     let Ok(disk) = rustix::fs::statvfs(existing_ancestor(path)) else { return 0 };
