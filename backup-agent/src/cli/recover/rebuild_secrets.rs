@@ -2,19 +2,23 @@
 //! or another setting is hidden.
 
 use quorate_backup::format::member_files::{MemberFile, MemberFiles, is_in_unit_directory};
-use quorate_host::installation::syntax::{Directive, parse_unit, split_words};
+use quorate_host::installation::syntax::{Directive, expand_specifiers, parse_unit, split_words};
 
 /// What precedes a secret, in lower case.
-const SECRET_NAMES: [(&str, Secret); 12] = [
+const SECRET_NAMES: [(&str, Secret); 16] = [
     ("password=", Secret::Value),
     ("password:", Secret::Value),
     ("password\":", Secret::Value),
     ("-password ", Secret::Value),
+    ("passwd=", Secret::Value),
+    ("_pass=", Secret::Value),
     ("secret=", Secret::Value),
     ("secret_access_key=", Secret::Value),
     ("user=", Secret::Credentials),
     ("user:", Secret::Credentials),
     ("-user ", Secret::Credentials),
+    ("username=", Secret::Credentials),
+    ("-username ", Secret::Credentials),
     ("user add ", Secret::Credentials),
     (" -u ", Secret::Credentials),
     ("://", Secret::InUrl),
@@ -151,8 +155,11 @@ fn is_only_data(files: &MemberFiles, file: &MemberFile) -> bool {
     let path = file.path.to_string_lossy();
     let mut is_named = false;
     for other in files.files().filter(|other| other.path != file.path) {
-        for (at, _) in other.text.match_indices(&*path) {
-            let option = other.text[..at].trim_end_matches([' ', '=', '-', '"', '\'']);
+        let text = expand_specifiers(&files.unit, &other.text, |_| None);
+        let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
+        let text = String::from_iter(lines.flat_map(|line| ["\n", line]));
+        for (at, _) in text.match_indices(&*path) {
+            let option = text[..at].trim_end_matches([' ', '=', '-', '"', '\'']);
             if !DATA_OPTIONS.iter().any(|name| option.ends_with(name)) {
                 return false;
             }
@@ -305,6 +312,9 @@ mod tests {
         let variables = ("/etc/etcd.env", "ETCDCTL_USER=root:a b;$(c)\nETCD_NAME=a");
         let unit = (UNIT, "[Service]\nEnvironmentFile=-/etc/etcd.env");
         assert_eq!(shown(&[unit, variables]), "ETCDCTL_USER=(hidden)\nETCD_NAME=a");
+        let debian = (UNIT, "# Edit /etc/default/etcd\nEnvironmentFile=-/etc/default/%p");
+        let defaults = ("/etc/default/etcd", "ETCDCTL_USERNAME=a:b&c\nROOT_PASS=\"a$$b\"");
+        assert_eq!(shown(&[debian, defaults]), "ETCDCTL_USERNAME=(hidden)\nROOT_PASS=(hidden)");
         let flags = ("/etc/etcd.env", r#"OPTS="--discovery-password=a$b --name=c""#);
         assert_eq!(shown(&[unit, flags]), r#"OPTS="--discovery-password=(hidden) --name=c""#);
         let yaml = ("/etc/etcd.yml", "discovery-password:  a$b c");

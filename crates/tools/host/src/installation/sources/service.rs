@@ -8,7 +8,7 @@ use crate::installation::installed::{Owner, Setting, SettingSource};
 use crate::installation::launch::{Launch, expand_or_mark};
 use crate::installation::problem::ProblemKind;
 use crate::installation::syntax::{
-    expand_command, parse_environment_file, parse_unit, split_words,
+    expand_command, expand_specifiers, parse_environment_file, parse_unit, split_words,
 };
 
 /// systemd's search path, highest priority first.
@@ -252,37 +252,13 @@ impl Service {
         Some(environment)
     }
 
-    /// Replaces the specifiers of systemd.unit(5) that have a fixed meaning for a system service.
     fn expand_specifiers(&self, host: &Host, text: &str) -> String {
-        let stem = self.name.trim_end_matches(".service");
-        let (prefix, instance) = stem.split_once('@').unwrap_or((stem, ""));
-        let (mut expanded, mut chars) = (String::new(), text.chars());
-        while let Some(c) = chars.next() {
-            let Some(letter) = (c == '%').then(|| chars.next()).flatten() else {
-                expanded.push(c);
-                continue;
-            };
-            expanded += &match letter {
-                '%' => "%".to_owned(),
-                'H' => host.name(),
-                'l' => host.name().split('.').next().unwrap_or_default().to_owned(),
-                'm' => host.read_untrusted(&host.path("/etc/machine-id")).trim().to_owned(),
-                'n' => self.name.clone(),
-                'N' => stem.to_owned(),
-                'p' => prefix.to_owned(),
-                'i' => instance.to_owned(),
-                'I' => instance.replace('-', "/"),
-                'd' => format!("/run/credentials/{}", self.name),
-                'h' => "/root".to_owned(),
-                't' => "/run".to_owned(),
-                'C' => "/var/cache".to_owned(),
-                'E' => "/etc".to_owned(),
-                'L' => "/var/log".to_owned(),
-                'S' => "/var/lib".to_owned(),
-                other => format!("%{other}"),
-            };
-        }
-        expanded
+        expand_specifiers(&self.name, text, |letter| match letter {
+            'H' => Some(host.name()),
+            'l' => Some(host.name().split('.').next().unwrap_or_default().to_owned()),
+            'm' => Some(host.read_untrusted(&host.path("/etc/machine-id")).trim().to_owned()),
+            _ => None,
+        })
     }
 }
 

@@ -8,4 +8,6 @@ mod unit_file;
 pub use command_line::{Flag, flag_name, parse_flags, variable_name};
 pub use engine_command::{EngineCommand, RunCommand};
 pub use environment_file::{Assignment, parse_environment_file, set_environment_variable};
-pub use unit_file::{Directive, expand_command, parse_unit, split_words, unit_word};
+pub use unit_file::{
+    Directive, expand_command, expand_specifiers, parse_unit, split_words, unit_word,
+};

@@ -93,6 +93,42 @@ pub fn unit_word(word: &str) -> String {
     format!("\"{}\"", escaped.replace('\n', "\\n").replace('\r', "\\r"))
 }
 
+/// Replaces the specifiers of systemd.unit(5) that have a fixed meaning for a system service. `of_host` gives those that
+/// depend on the host.
+pub fn expand_specifiers(
+    unit: &str,
+    text: &str,
+    of_host: impl Fn(char) -> Option<String>,
+) -> String {
+    let stem = unit.trim_end_matches(".service");
+    let (prefix, instance) = stem.split_once('@').unwrap_or((stem, ""));
+    let mut expanded = String::new();
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        let Some(letter) = (c == '%').then(|| chars.next()).flatten() else {
+            expanded.push(c);
+            continue;
+        };
+        expanded += &match letter {
+            '%' => "%".to_owned(),
+            'n' => unit.to_owned(),
+            'N' => stem.to_owned(),
+            'p' => prefix.to_owned(),
+            'i' => instance.to_owned(),
+            'I' => instance.replace('-', "/"),
+            'd' => format!("/run/credentials/{unit}"),
+            'h' => "/root".to_owned(),
+            't' => "/run".to_owned(),
+            'C' => "/var/cache".to_owned(),
+            'E' => "/etc".to_owned(),
+            'L' => "/var/log".to_owned(),
+            'S' => "/var/lib".to_owned(),
+            other => of_host(other).unwrap_or_else(|| format!("%{other}")),
+        };
+    }
+    expanded
+}
+
 /// Substitutes variables in a command. `$NAME` as a whole word is split into words, and `${NAME}` is replaced in place.
 pub fn expand_command(words: &[String], lookup: impl Fn(&str) -> Option<String>) -> Vec<String> {
     let mut expanded = Vec::new();
