@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -36,12 +36,14 @@ const UNREADABLE_SUFFIX: &str = "/.unreadable";
 pub struct DirectoryStore {
     root: PathBuf,
     timeout: Duration,
+    /// The size of the deltas that are being written. The disk's free space may not show them yet.
+    n_pending_bytes: Arc<AtomicUsize>,
 }
 
 impl DirectoryStore {
     /// The directory is created by the first upload.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into(), timeout: STORE_TIMEOUT }
+        Self { root: root.into(), timeout: STORE_TIMEOUT, n_pending_bytes: Arc::default() }
     }
 
     /// Fails an operation that makes no progress for this long.
@@ -160,16 +162,23 @@ impl SnapshotStore for DirectoryStore {
     async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()> {
         let (root, target) = (self.root.clone(), self.path(name)?);
         let is_delta = DeltaName::parse(name, 0).is_some();
+        let pending = self.n_pending_bytes.clone();
         self.blocking(move || {
+            let write = || {
+                write_object(&root, &target, |output, _| {
+                    output.write_all(&bytes).map_err(BackupError::io("write", &target))
+                })
+            };
             // The other small objects do not add up, and pruning needs to write them.
-            if is_delta {
-                Allowance::new(&root)
-                    .take(bytes.len())
-                    .map_err(BackupError::io("write", &target))?;
+            if !is_delta {
+                return write();
             }
-            write_object(&root, &target, |output, _| {
-                output.write_all(&bytes).map_err(BackupError::io("write", &target))
-            })
+            let n_bytes = pending.fetch_add(bytes.len(), Ordering::Relaxed) + bytes.len();
+            let room =
+                Allowance::new(&root).take(n_bytes).map_err(BackupError::io("write", &target));
+            let written = room.and_then(|()| write());
+            pending.fetch_sub(bytes.len(), Ordering::Relaxed);
+            written
         })
         .await
     }

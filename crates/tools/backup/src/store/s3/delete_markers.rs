@@ -30,8 +30,10 @@ struct Deleted {
 
 impl S3Store {
     /// Lists the hidden objects, and makes later reads use their versions.
-    pub(super) async fn list_hidden(&self) -> Result<Vec<StoredObject>> {
-        if !self.may_have_locks().await? {
+    pub(super) async fn list_hidden(&self, may_have_locks: bool) -> Result<Vec<StoredObject>> {
+        // Only a listing that has succeeded shows that the answer was not due to the credentials or the clock.
+        self.hidden.cache().may_have_locks = Some(may_have_locks);
+        if !may_have_locks {
             return Ok(Vec::new());
         }
         let Some(deleted) = self.list_deleted().await? else {
@@ -68,17 +70,15 @@ impl S3Store {
             return Ok(known);
         }
         let request = self.client.get_object_lock_configuration().bucket(&self.bucket);
-        let may_have_locks = match request.send().await {
-            Ok(answer) => answer
+        match request.send().await {
+            Ok(answer) => Ok(answer
                 .object_lock_configuration
-                .is_some_and(|lock| lock.object_lock_enabled.is_some()),
-            Err(error) if error.code() == Some("AccessDenied") => true,
+                .is_some_and(|lock| lock.object_lock_enabled.is_some())),
+            Err(error) if error.code() == Some("AccessDenied") => Ok(true),
             // A busy store may still have Object Lock, so its versions must be listed.
-            Err(error) if error.as_service_error().is_some() => !is_declined(&error),
-            Err(error) => return Err(self.error(Action::List, &error)),
-        };
-        self.hidden.cache().may_have_locks = Some(may_have_locks);
-        Ok(may_have_locks)
+            Err(error) if error.as_service_error().is_some() => Ok(!is_declined(&error)),
+            Err(error) => Err(self.error(Action::List, &error)),
+        }
     }
 
     /// `None` if the store or the credentials cannot list versions at all.

@@ -138,9 +138,9 @@ impl SnapshotStore for S3Store {
 
     async fn list(&self) -> Result<Vec<StoredObject>> {
         let prefix = self.key_prefix();
-        // The answer is cached for `list_hidden`, which asks again after a failure.
-        let locks = Box::pin(self.may_have_locks()).map(|_| Ok(()));
-        let (listed, ()) = tokio::try_join!(Box::pin(self.list_prefix(&prefix)), locks)?;
+        let locks = Box::pin(self.may_have_locks()).map(Ok);
+        let (listed, may_have_locks) =
+            tokio::try_join!(Box::pin(self.list_prefix(&prefix)), locks)?;
         let mut objects = Vec::new();
         for object in listed {
             if let Some(name) = object.key().and_then(|key| key.strip_prefix(&prefix)) {
@@ -150,7 +150,7 @@ impl SnapshotStore for S3Store {
                 });
             }
         }
-        objects.extend(self.list_hidden().await?);
+        objects.extend(self.list_hidden(may_have_locks?).await?);
         objects.sort_by(|a, b| a.name.cmp(&b.name));
         objects.dedup_by(|a, b| a.name == b.name);
         Ok(objects)
