@@ -17,16 +17,33 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The releases that can serve the v2 API.
 const RELEASES: [&str; 4] = ["3.2.", "3.3.", "3.4.", "3.5."];
 
+#[derive(PartialEq)]
+enum Api {
+    On { has_keys: bool },
+    Off,
+    Unknown,
+}
+
+impl Api {
+    fn has_keys(&self) -> Option<bool> {
+        match self {
+            Self::On { has_keys } => Some(*has_keys),
+            Self::Off | Self::Unknown => None,
+        }
+    }
+}
+
 /// Whether the cluster serves v2 keys that its snapshots lack. `None` if a member that has not responded may do so.
 pub async fn are_served(config: &Config, survey: &StatusSurvey) -> Option<bool> {
     // Each member has its own `--enable-v2`.
     let states = survey.states.iter().filter(|state| may_serve(state));
-    let answers = join_all(Vec::from_iter(states.map(|state| serves(config, state)))).await;
-    if answers.contains(&Some(true)) {
-        return Some(true);
+    let answers = join_all(Vec::from_iter(states.map(|state| probe(config, state)))).await;
+    // The members replicate the keys, so one that serves the API speaks for all.
+    if let Some(has_keys) = answers.iter().filter_map(Api::has_keys).max() {
+        return Some(has_keys);
     }
     let have_all_responded =
-        survey.states.len() >= survey.members.len() && !answers.contains(&None);
+        survey.states.len() >= survey.members.len() && answers.iter().all(|api| *api == Api::Off);
     (answers.is_empty() || have_all_responded).then_some(false)
 }
 
@@ -35,17 +52,18 @@ fn may_serve(state: &MemberState) -> bool {
         && state.server != Server::Quorate
 }
 
-async fn serves(config: &Config, state: &MemberState) -> Option<bool> {
-    let response = Box::pin(http_get(config, &state.endpoint, "/v2/keys", TIMEOUT)).await.ok()?;
-    match response.status {
-        200 => {
-            let root: serde_json::Value = serde_json::from_slice(&response.body).ok()?;
-            Some(root["node"]["nodes"].as_array().is_some_and(|nodes| !nodes.is_empty()))
+async fn probe(config: &Config, state: &MemberState) -> Api {
+    let response = Box::pin(http_get(config, &state.endpoint, "/v2/keys", TIMEOUT)).await;
+    let Ok(response) = response else { return Api::Unknown };
+    match (response.status, serde_json::from_slice::<serde_json::Value>(&response.body)) {
+        (200, Ok(root)) => {
+            let has_keys = root["node"]["nodes"].as_array().is_some_and(|nodes| !nodes.is_empty());
+            Api::On { has_keys }
         }
         // The v2 API has separate users, which a snapshot lacks too.
-        401 => Some(true),
-        404 => Some(false),
-        _ => None,
+        (401, _) => Api::On { has_keys: true },
+        (404, _) => Api::Off,
+        _ => Api::Unknown,
     }
 }
 
