@@ -145,7 +145,8 @@ impl Search<'_> {
             let source = self.flags.open_history(point, query, self.context).await?;
             recorded.has_backups = true;
             let older = self.candidates(&source).await?;
-            let events = source.history.all.events().chain(source.history.deletions.events());
+            let events =
+                source.history.overwrites.events().chain(source.history.deletions.events());
             recorded
                 .times
                 .extend(events.filter_map(|event| Some((event.first_revision, event.seen?.at_ms))));
@@ -201,7 +202,7 @@ impl Search<'_> {
                 undo: Undo::all_before(*revisions.start(), source),
             }));
         }
-        let changes = source.history.all.events().filter(|event| event.kind == ChangeKind::Changed);
+        let changes = source.history.overwrites.events();
         for event in
             source.history.deletions.events().chain(changes).filter(|event| !self.is_noise(event))
         {

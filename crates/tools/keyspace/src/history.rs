@@ -64,6 +64,8 @@ pub struct History {
     pub all: Newest,
     /// Kept apart, so that frequent writes cannot push them off the list.
     pub deletions: Newest,
+    /// Of existing keys. Kept apart too, because a restore creates many keys.
+    pub overwrites: Newest,
     /// Nothing is known about changes up to and including this revision.
     pub complete_after: i64,
 }
@@ -204,6 +206,9 @@ impl Reader {
         };
         if change.kind != ChangeKind::Deleted {
             self.writes.push(event.key.clone());
+            if change.kind == ChangeKind::Changed {
+                self.history.overwrites.add(event.clone(), self.options.limit);
+            }
             self.history.all.add(event, self.options.limit);
             return;
         }

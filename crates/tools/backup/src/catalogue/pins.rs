@@ -101,7 +101,7 @@ impl fmt::Display for KeyLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, keys) = (self.last_good(), self.keys_before);
         write!(f, "the cluster lost most of its keys after backup {id}, which has {keys} keys")?;
-        if self.keys_now != self.keys_before {
+        if self.keys_now < self.keys_before {
             write!(f, "; the newest backup has {}", self.keys_now)?;
         }
         Ok(())
