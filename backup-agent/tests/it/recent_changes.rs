@@ -51,6 +51,40 @@ async fn the_latest_change_is_selected_and_the_history_needs_no_store() {
 }
 
 #[tokio::test]
+async fn new_keys_do_not_push_an_overwrite_off_the_list() {
+    let stage = Stage::start(QUORATE, 1).await;
+    stage.assign("/app/a=1 /app/a=2").await;
+    put_many(&stage.client, "/app/new", 60, 1).await;
+    stage.choose(&Agent::default().at(&stage.cluster), &[(MENU, "changed  /app/a")]);
+    assert!(stage.app_keys().await.starts_with("/app/a=1 "));
+}
+
+#[tokio::test]
+async fn history_starts_with_the_changes_that_the_store_lacks() {
+    let mut stage = Stage::start(QUORATE, 1).await;
+    stage.assign("/app/a=1").await;
+    delete_prefix(&stage.client, "/app/").await;
+    stage.assign("/app/a=2").await;
+    stage.agent.backup(&["now"]).await.ok();
+    delete_prefix(&stage.client, "/app/").await;
+    let history = ["history", "/app/", "--deletions"];
+    let undos = |text: &str| {
+        let lines = text.lines().filter(|line| line.starts_with("    undo: "));
+        Vec::from_iter(lines.map(|line| line.contains("--live")))
+    };
+    let both = stage.agent.run(&history).await.ok().stdout;
+    assert_eq!(undos(&both), [true, false], "{both}");
+    assert!(both.contains("--revision 4") && both.ends_with("from the live cluster.\n"), "{both}");
+    let without_store = Agent::default().at(&stage.cluster).run(&history).await.ok().stdout;
+    assert_eq!(undos(&without_store), [true, true], "{without_store}");
+
+    stage.cluster.kill_all();
+    let recorded = stage.agent.run(&history).await.ok().stdout;
+    assert_eq!(undos(&recorded), [false], "{recorded}");
+    assert!(recorded.contains("For later changes, try --live."), "{recorded}");
+}
+
+#[tokio::test]
 async fn the_deltas_and_the_history_complete_each_other() {
     let stage = Stage::start(QUORATE, 1).await;
     let mut recorder = Running::recorder(&stage.agent, "1s");

@@ -7,6 +7,7 @@
 use std::ops::RangeInclusive;
 
 use clap::Args;
+use futures::future::OptionFuture;
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::text::printable;
 use quorate_advice::{Call, Flag, Place};
@@ -19,7 +20,7 @@ use serde_json::{Value, json};
 use super::argument::KeyArgument;
 use super::display::with_key;
 use super::namespace::{deletion_ranges, starts_intact};
-use super::source::{Facts, Query, Source, SourceFlags};
+use super::source::{Facts, Point, Query, Source, SourceFlags};
 use super::undo::{Undo, absolute};
 use crate::cli::print;
 use crate::cli::selection::parse_time;
@@ -67,6 +68,8 @@ struct Listing {
     gaps: Vec<(i64, i64)>,
     /// With `--namespace`: the advice on how to bring the namespace back.
     namespace_note: Option<String>,
+    /// Whether the cluster's history continues that of the store.
+    is_continued: bool,
 }
 
 impl Listing {
@@ -114,8 +117,11 @@ impl HistoryCommand {
         }
     }
 
-    pub async fn run(self, context: &Context) -> Result<()> {
+    pub async fn run(mut self, context: &Context) -> Result<()> {
         let ui = &context.ui;
+        if self.has_default_source() && self.since.is_none() && !self.source_flags.has_store() {
+            self.source_flags.point.live = true;
+        }
         let namespace = self.keys.namespace.namespace();
         let (listing, source) = Box::pin(self.read(namespace.as_ref(), context)).await?;
         let notes = notes(&listing, &source);
@@ -135,6 +141,10 @@ impl HistoryCommand {
         }
         ui.print(format!("\n{}", notes.join("\n")));
         Ok(())
+    }
+
+    fn has_default_source(&self) -> bool {
+        self.source_flags.point == Point::default()
     }
 
     /// Also returns the newest window.
@@ -160,7 +170,7 @@ impl HistoryCommand {
             stage: None,
         };
         let mut listing = Listing::default();
-        let mut newest = self.read_newest(query, &mut listing, context).await?;
+        let mut newest = Box::pin(self.read_newest(query, &mut listing, context)).await?;
         let mut earlier =
             if listing.is_preview { None } else { newest.earlier.clone().zip(newest.base) };
         while let Some((point, (_, read_since))) = earlier {
@@ -189,9 +199,14 @@ impl HistoryCommand {
     ) -> Result<Source> {
         let mut query = Query { stage: (!context.ui.is_json()).then_some(0), ..query };
         let mut first: Option<Facts> = None;
+        let (opened, mut cluster) = Box::pin(self.open_first(query, context)).await?;
+        let mut opened = Some(opened);
         loop {
             let point = &self.source_flags.point;
-            let mut source = self.source_flags.open_history(point, query, context).await?;
+            let mut source = match opened.take() {
+                Some(source) => source,
+                None => self.source_flags.open_history(point, query, context).await?,
+            };
             query.stage = query.stage.map(|stage| stage + 1);
             if let Some(namespace) = query.namespace
                 && !starts_intact(&source, namespace).await?
@@ -204,12 +219,43 @@ impl HistoryCommand {
                 let what = "the cluster began a new timeline while its history was being read";
                 return Err(BackupError::refused(what, "Run the command again."));
             }
+            if let Some(cluster) = cluster.take()
+                && let Some(live) = Box::pin(cluster.after(&source, query)).await
+            {
+                self.prepend_window(&live, listing, context).await?;
+                listing.is_continued = true;
+            }
             query.until = facts.revision;
             self.prepend_window(&source, listing, context).await?;
             if !listing.is_preview || listing.events.len() >= self.limit {
                 source.facts = facts.clone();
                 return Ok(source);
             }
+        }
+    }
+
+    /// Also opens the cluster, if its last changes are to precede the store's. JSON describes only one source.
+    /// The cluster has no times for `--since`, and may have only the end of a namespace's deletion.
+    async fn open_first(
+        &self,
+        query: Query<'_>,
+        context: &Context,
+    ) -> Result<(Source, Option<Source>)> {
+        let flags = &self.source_flags;
+        let has_cluster = self.has_default_source()
+            && !context.ui.is_json()
+            && self.since.is_none()
+            && query.namespace.is_none();
+        let cluster = OptionFuture::from(has_cluster.then(|| flags.open_cluster(query, context)));
+        let (source, cluster) =
+            tokio::join!(flags.open_history(&flags.point, query, context), cluster);
+        let cluster = cluster.flatten();
+        match source {
+            Err(error) if cluster.is_some() => {
+                let hint = error.hint().unwrap_or_default();
+                Err(error.with_hint(hint.then("\nTo list the cluster's own history, add --live.")))
+            }
+            source => Ok((source?, cluster)),
         }
     }
 
@@ -386,7 +432,12 @@ fn notes(listing: &Listing, source: &Source) -> Vec<String> {
         ));
     }
     let is_live = !is_store && source.facts.path.is_none();
-    let later = if is_live { "" } else { " For later changes, try --live." };
-    notes.push(format!("The newest state that was read is {}.{later}", source.facts));
+    let later = match (is_live, listing.is_continued) {
+        (true, _) => "",
+        (false, true) => " Later changes are from the live cluster.",
+        (false, false) => " For later changes, try --live.",
+    };
+    let state = if listing.is_continued { "in the store" } else { "that was read" };
+    notes.push(format!("The newest state {state} is {}.{later}", source.facts));
     notes
 }

@@ -19,6 +19,7 @@ mod restore;
 mod restore_report;
 mod source;
 mod undo;
+mod unrecorded;
 mod value;
 
 pub use bring_back::bring_back;

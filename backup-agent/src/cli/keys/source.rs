@@ -99,7 +99,7 @@ pub struct Query<'a> {
 }
 
 impl Query<'_> {
-    fn options(&self, point: &Point, after: i64) -> history::Options {
+    pub(super) fn options(&self, point: &Point, after: i64) -> history::Options {
         history::Options {
             after,
             until: point.revision.unwrap_or(i64::MAX).min(self.until),
