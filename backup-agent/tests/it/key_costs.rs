@@ -6,12 +6,15 @@ use std::sync::Once;
 use quorate_client::{Client, http_get};
 use quorate_keyspace::restore::{Journal, LeasePolicy, Options, Outcome, Plan, execute};
 use quorate_keyspace::{LiveView, Progress, Selection, View};
-use quorate_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use quorate_proto::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, request_op,
+};
 use testbed::Process;
+use testbed::wait::{Polling, until};
 
 use crate::support::{
-    Agent, Cluster, QUORATE, Stage, compact_all, delete, delete_prefix, free_ports, n_keys, pairs,
-    put, tool,
+    Agent, Cluster, QUORATE, Stage, compact, compact_all, delete, delete_prefix, free_ports,
+    n_keys, pairs, put, tool,
 };
 
 async fn start(version: &str) -> Stage {
@@ -239,21 +242,38 @@ fn peak_memory(cluster: &Cluster) -> u64 {
     cluster.members[0].process.usage().expect("the member runs").peak_rss_bytes
 }
 
+/// With a million keys, etcd may answer "request timed out", and finish the deletion afterwards.
+async fn delete_all(client: &Client) {
+    let request = DeleteRangeRequest {
+        key: "/app/".into(),
+        range_end: "/app0".into(),
+        ..DeleteRangeRequest::default()
+    };
+    let response = client.kv().delete(request).await;
+    let is_empty = async || {
+        let request = RangeRequest { key: "/app/0000000".into(), ..RangeRequest::default() };
+        client.kv().range(request).await.is_ok_and(|found| found.count == 0)
+    };
+    until(&format!("the deletion: {response:?}"), Polling::secs(120), is_empty).await;
+}
+
 /// `QUORATE_TEST_BENCH_KEYS` sets the number of keys.
 async fn undo_a_large_deletion(version: &str) {
     let n =
         std::env::var("QUORATE_TEST_BENCH_KEYS").map_or(30_000, |n| n.parse().expect("a number"));
-    let plain = start(version).await;
-    load(&plain.client, numbered("/app/", n)).await;
-    delete_prefix(&plain.client, "/app/").await;
-    load(&plain.client, numbered("/app/", n)).await;
-    let floor = peak_memory(&plain.cluster);
-    drop(plain);
+    let keys = || (0..n).map(|n| (format!("/app/{n:07}"), format!("{n:0100}")));
+    let mut stage = start(version).await;
+    load(&stage.client, keys()).await;
+    delete_all(&stage.client).await;
+    load(&stage.client, keys()).await;
+    let floor = peak_memory(&stage.cluster);
 
-    let stage = start(version).await;
-    load(&stage.client, numbered("/app/", n)).await;
-    compact_all(&stage.client).await;
-    delete_prefix(&stage.client, "/app/").await;
+    // `compact_all` would read all keys at once, and raise the peak.
+    compact(&stage.client, pin(&stage).await.revision()).await;
+    // The undo's peak must not include the garbage of the plain transactions.
+    stage.cluster.kill(0);
+    stage.cluster.restart(0).await;
+    delete_all(&stage.client).await;
     let agent = Agent::default().at(&stage.cluster);
     let listed = agent.run(&["history", "/app/", "--live", "--deletions"]).await.ok().stdout;
     assert!(listed.contains(&format!("({n} keys)")), "{listed}");
@@ -263,14 +283,36 @@ async fn undo_a_large_deletion(version: &str) {
     Agent::default().run(&Vec::from_iter(line.split(' '))).await.ok();
     let peak = peak_memory(&stage.cluster);
     println!("{version}: {} MB, and {} MB with plain transactions", peak >> 20, floor >> 20);
-    assert_eq!(n_keys(&stage.client, "/app/").await, n);
+    let all = RangeRequest {
+        key: "/app/".into(),
+        range_end: "/app0".into(),
+        count_only: true,
+        ..RangeRequest::default()
+    };
+    assert_eq!(stage.client.kv().range(all).await.expect("a count").count, n);
     assert!(peak <= 2 * floor);
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_large_deletion_is_undone_without_overloading_etcd() {
-    for version in ["3.4.23", "3.5.37", "3.6.18", "3.7.4"] {
-        undo_a_large_deletion(version).await;
-    }
+async fn a_large_deletion_is_undone_on_3_4() {
+    undo_a_large_deletion("3.4.23").await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_large_deletion_is_undone_on_3_5() {
+    undo_a_large_deletion("3.5.37").await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_large_deletion_is_undone_on_3_6() {
+    undo_a_large_deletion("3.6.18").await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_large_deletion_is_undone_on_3_7() {
+    undo_a_large_deletion("3.7.4").await;
 }
