@@ -50,7 +50,8 @@ async fn a_bad_certificate_is_explained_and_not_retried() {
         let agent = agent.with("--s3-region", "us-east-1").with_variable("HTTPS_PROXY", &proxy.url);
         let error = agent.backup(&["list"]).await.fails(6).stderr;
         assert!(words.iter().all(|word| error.contains(word)), "{error}");
-        assert_eq!(proxy.n_tunnels(), 1);
+        // A listing sends two requests at once. With retries, each would need six tunnels.
+        assert!((1..=2).contains(&proxy.n_tunnels()), "{} tunnels", proxy.n_tunnels());
 
         // A restore would skip an unreadable backup, and take an older one.
         let options = S3Options { ca_file: Some(ours.ca()), ..s3_options(&server.url, dir.path()) };
