@@ -5,8 +5,8 @@ use super::other_hosts::{self, Reply, Request};
 use super::session::{Format, Session, UNKNOWN};
 use super::{bundle, text, upgrade};
 use quorate_cluster::audit::{
-    AuditOptions, Auditor, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, HostScope,
-    Method, examine_host_alone,
+    AuditOptions, Auditor, BackupSource, Comparison, Dated, FullComparison, Gap, HASH_TIMEOUT,
+    Hashing, HostScope, examine_host_alone,
 };
 use quorate_cluster::findings::Thresholds;
 use quorate_context::connection::{ConnectionFlags, Secret, unknown_etcdctl_variables};
@@ -28,7 +28,7 @@ Examples:
 /// host, it also examines that member's settings, files and log. It changes nothing.
 ///
 /// An etcd member pauses while it hashes its data. With more than 64 MiB in use, doctor therefore compares
-/// the hashes that etcd stored at its last compaction, unless you pass --force-hashes.
+/// the hashes that etcd stored at its last compaction. Without those, it reads all keys from each voter.
 ///
 /// Exit codes: 0 healthy, 1 warning, 2 critical, 3 unknown. Checks that could not run are listed, and do not affect the
 /// exit code. Use -w json for scripts.
@@ -220,11 +220,15 @@ async fn compare_data(
     if args.skip_hashes {
         return Gap::new("hashes were not compared", "Run again without --skip-hashes.").into();
     }
-    let method =
-        if args.force_hashes { Ok(Method::Scan) } else { Method::choose(cluster, thresholds) };
-    let limit = args.hash_timeout.unwrap_or(HASH_TIMEOUT);
-    match method {
-        Ok(method) => method.compare(&session.client, &collector.snapshots(), limit).await,
-        Err(gap) => gap.into(),
-    }
+    session.context.ui.show_library_progress();
+    let state_dir = quorate_files::user_state_dir();
+    let comparison = FullComparison {
+        client: &session.client,
+        snapshots: &collector.snapshots(),
+        thresholds,
+        is_forced: args.force_hashes,
+        limit: args.hash_timeout.unwrap_or(HASH_TIMEOUT),
+        state_dir: state_dir.as_deref(),
+    };
+    Box::pin(comparison.run(cluster)).await
 }

@@ -181,6 +181,11 @@ impl MemberClient {
         self.1
     }
 
+    /// For code that takes any client. Its requests reach only this member too.
+    pub fn client(&self) -> &Client {
+        &self.0
+    }
+
     /// The member's Maintenance service.
     pub fn maintenance(&self) -> MaintenanceClient {
         self.0.maintenance()

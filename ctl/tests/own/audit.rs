@@ -2,7 +2,7 @@
 
 use super::divergence::damage_m3;
 use super::doctor::{doctor_until, doctor_with_tls, entry, fill, filled, has_finding, scans};
-use crate::lab::{Lab, ctl_ok, wait_until_caught_up};
+use crate::lab::{Lab, command, ctl_ok, wait_until_caught_up};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::audit::{AuditOptions, Auditor, Comparison};
@@ -11,6 +11,7 @@ use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions};
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
+use testbed::wait::block_until;
 use testbed::{Leaf, Process, Version, free_port, programs, reference};
 
 /// Whether the report lists `text` for the `consistency` rule in `list`.
@@ -51,11 +52,38 @@ async fn only_one_member_scans_if_the_stored_hashes_are_missing() {
         client.kv().compact(pb::CompactionRequest { revision, physical: false }).await.unwrap();
     }
     let endpoint = lab.endpoint();
-    doctor_until(&[&endpoint], says("not_checked", "had no stored hash"));
+    // Until both compactions have finished, `doctor` expects no stored hash.
+    for _ in 0..10 {
+        doctor_until(&[&endpoint], says("passed", "3 voters had the same data"));
+        if scans(&lab).await > 0 {
+            break;
+        }
+    }
     assert_eq!(scans(&lab).await, 1);
     // Monitoring would repeat that pause on every run.
     check_until(&endpoint, |_, line| line.contains("consistency"));
     assert_eq!(scans(&lab).await, 1);
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_leaders_wrong_value_is_found_without_a_compaction_and_monitoring_keeps_it() {
+    for version in [Version::V3_4_23, Version::V3_7_4] {
+        let (mut lab, client) = filled(&reference(version, "etcd"), 86 << 20).await;
+        damage_m3(&mut lab);
+        let members = client.cluster().member_list().await.unwrap().members;
+        let m3 = members.iter().find(|member| member.name == "m3").unwrap().id;
+        ctl_ok(&[&lab.all_endpoints(), "move-leader", &format!("{m3:x}")]);
+        let endpoint = lab.endpoint();
+        for arguments in [&["doctor", &endpoint][..], &["--check", &endpoint, "--timeout=30s"]] {
+            block_until("the finding", Duration::from_secs(60), || {
+                let output = command(arguments).env("XDG_STATE_HOME", lab.dir()).output().unwrap();
+                let text = String::from_utf8(output.stdout).unwrap();
+                if text.contains("m3 holds different data") { Ok(()) } else { Err(text) }
+            });
+        }
+        assert_eq!(scans(&lab).await, 0);
+    }
 }
 
 /// Repeats `quorate --check` until its exit code and its line satisfy `fits`.

@@ -213,28 +213,34 @@ async fn large_etcd_is_scanned_only_on_request() {
 async fn scanned_only_on_request(version: Version) {
     let (mut lab, client) = filled(&reference(version, "etcd"), 66 << 20).await;
     let endpoint = lab.endpoint();
-    doctor_until(&[&endpoint], says("not_checked", "--force-hashes"));
+    let has_read_keys = |report: &Value| {
+        says("passed", "3 voters had the same data")(report)
+            && report["audit"]["data"]["result"]["stored_at"].is_null()
+    };
+    doctor_until(&[&endpoint], has_read_keys);
+    // These hashes cover too few revisions.
     for revision in [2, 3] {
         compact(&client, revision).await;
     }
-    doctor_until(&[&endpoint], says("not_checked", "only up to revision 3, and "));
+    doctor_until(&[&endpoint], has_read_keys);
     compact_twice(&client).await;
     ctl_ok(&[&endpoint, "put", "/later", "1"]);
     doctor_until(&[&endpoint], says("passed", "Later revisions not hashed: 1."));
     assert!(dashboard_comparison(&client).await.stored_at.is_some());
 
     damage_m3(&mut lab);
-    doctor_until(&[&endpoint], says("not_checked", "m3 has no usable one"));
-    compact_twice(&client).await;
     let is_named = |report: &Value| has_finding(report, "consistency", "m3 holds different data");
     doctor_until(&[&endpoint], is_named);
+    compact_twice(&client).await;
+    doctor_until(&[&endpoint], |report| {
+        is_named(report) && says("findings", "last compaction")(report)
+    });
 
-    // A restart discards the stored hash of a good member. The other two still disagree.
+    // A restart discards the stored hash of a good member, so the other two have no majority.
     lab.cluster.members[1].kill();
     lab.cluster.members[1].start();
     lab.cluster.wait_ready().unwrap();
-    let report = doctor_until(&[&endpoint], says("findings", "m2 was not hashed"));
-    assert!(says("not_checked", "m2 has no usable one")(&report) && !is_named(&report));
+    doctor_until(&[&endpoint], is_named);
     assert_eq!(scans(&lab).await, 0);
     doctor_until(&[&endpoint, "--force-hashes"], is_named);
     assert!(scans(&lab).await >= 3);
@@ -246,7 +252,7 @@ async fn scanned_only_on_request(version: Version) {
     let refusal = lab.ctl(&["repair", "m3", "--guarded"]).stderr;
     let (_, rest) = refusal.split_once("`quorate ctl compaction ").expect(&refusal);
     compact(&client, rest.split('`').next().unwrap().parse().unwrap()).await;
-    doctor_until(&[&endpoint], says("passed", "by the last compaction"));
+    doctor_until(&[&endpoint], says("passed", "3 voters had the same data"));
 }
 
 /// Runs `doctor` while a client writes through each member. Returns the report, its duration, and the longest pause of

@@ -22,6 +22,7 @@ use quorate_proto::etcdserverpb as pb;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::method::run_doctor;
 use super::{Comparison, Gap, MemberHash};
 use crate::plan::{Target, runs_quorate};
 use quorate_advice::text::short_duration;
@@ -102,7 +103,7 @@ pub(super) async fn confirm_on_followers(
     (!differs(&found)).then_some(Comparison { spared, ..found })
 }
 
-fn applied_by_all(cluster: &ClusterSnapshot) -> i64 {
+pub(super) fn applied_by_all(cluster: &ClusterSnapshot) -> i64 {
     responding_voters(cluster)
         .filter_map(|member| member.revision.known())
         .min()
@@ -189,15 +190,12 @@ fn too_slow(place: &Place, name: &str, limit: Duration) -> Gap {
 }
 
 fn not_stored(cluster: &ClusterSnapshot, id: MemberId) -> Gap {
-    let doctor = cluster.place().doctor();
     let name = cluster.label_of(id);
     Gap::new(
         format!(
             "the comparison stopped, because {name} had no stored hash and paused to compute one"
         ),
-        format!(
-            "Check again after the next compaction, or run `{doctor} --force-hashes` at a quiet time."
-        ),
+        run_doctor(cluster),
     )
 }
 

@@ -1,4 +1,4 @@
-//! Chooses how to compare the members' data without harming the cluster. `doctor` and the dashboard share this choice.
+//! Chooses how to compare the members' data without harming the cluster. `doctor` reads the keys if that leaves a gap.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,6 @@ impl Method {
     /// # Errors
     /// Why no method is safe now.
     pub fn choose(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Result<Self, Gap> {
-        let doctor = cluster.place().doctor();
         if is_small(cluster) {
             return Ok(Self::Scan);
         }
@@ -57,7 +56,7 @@ impl Method {
                 format!(
                     "{size} were not hashed, because only the metrics tell etcd, which pauses while it hashes, from Quorate, which does not"
                 ),
-                format!("Pass --metrics-urls, or run `{doctor} --force-hashes` at a quiet time."),
+                format!("Pass --metrics-urls, or run `{}`.", cluster.place().doctor()),
             ));
         }
         if cluster.members.iter().any(runs_quorate) {
@@ -66,9 +65,7 @@ impl Method {
         let compaction = stored_hashes::last_compaction(cluster).map_err(|reason| {
             Gap::new(
                 format!("hashes were not compared, because hashing {size} would pause each member. Compactions store a hash, but {reason}"),
-                format!("With etcd 3.5.5 or later, check again after a compaction. Or run `{doctor} --force-hashes` at a \
-                 quiet time: each member then pauses for about a second per GiB, and much longer if its database is not in \
-                 the page cache."),
+                run_doctor(cluster),
             )
         })?;
         Ok(Self::Stored(compaction))
@@ -129,25 +126,30 @@ fn max_db_in_use(cluster: &ClusterSnapshot) -> u64 {
 
 /// Quorate keeps serving while it hashes, but needs CPU time and disk reads for it.
 fn reason_not_to_scan(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Option<Gap> {
+    let size = max_db_in_use(cluster);
+    let too_large =
+        || Gap::new(format!("hashing {} would take a long time", bytes(size)), run_doctor(cluster));
+    strain(cluster, thresholds).or_else(|| (size > HASH_UP_TO_BYTES).then(too_large))
+}
+
+/// A problem that reading all data would make worse.
+pub(super) fn strain(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Option<Gap> {
     let doctor = cluster.place().doctor();
     let findings = evaluate(cluster, thresholds).findings;
     // Severities are ordered worst first.
-    let strain = findings
-        .iter()
-        .find(|finding| finding.severity < Severity::Info && STRAIN_RULES.contains(&finding.rule));
+    let strain = findings.iter().find(|finding| {
+        finding.severity < Severity::Info && STRAIN_RULES.contains(&finding.rule)
+    })?;
     let size = bytes(max_db_in_use(cluster));
-    match strain {
-        Some(finding) => Some(Gap::new(
-            format!("hashing {size} would add to a problem ({})", finding.title),
-            format!("Fix that first, or run `{doctor} --force-hashes`."),
-        )),
-        None => (max_db_in_use(cluster) > HASH_UP_TO_BYTES).then(|| {
-            Gap::new(
-                format!("hashing {size} would take a long time"),
-                format!("At a quiet time, run `{doctor} --force-hashes --hash-timeout=1m`."),
-            )
-        }),
-    }
+    Some(Gap::new(
+        format!("hashing {size} would add to a problem ({})", strain.title),
+        format!("Fix that first, or run `{doctor} --force-hashes`."),
+    ))
+}
+
+/// The remedy for what a periodic check leaves out.
+pub(super) fn run_doctor(cluster: &ClusterSnapshot) -> String {
+    format!("Run `{}`.", cluster.place().doctor())
 }
 
 #[cfg(test)]

@@ -1,14 +1,15 @@
 //! Examines a cluster in a one-shot check, which a monitoring system may run every minute.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
+use jiff::SignedDuration;
 use quorate_client::Client;
 use tokio::time::{Instant, timeout_at};
 
 use super::hashes::{differs, responding_voters};
-use super::method::is_small;
-use super::saved::{is_recent, load, save};
+use super::method::{is_small, run_doctor};
+use super::saved::{hashes_file, is_recent, load, save};
 use super::schedule::supersedes;
 use super::{
     AuditOptions, Auditor, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method, elections,
@@ -17,12 +18,11 @@ use crate::findings::Thresholds;
 use crate::plan::runs_quorate;
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
 
-fn run_doctor(cluster: &ClusterSnapshot) -> String {
-    format!("Run `{}`.", cluster.place().doctor())
-}
+/// How long the result of `doctor` stands for a database that is too large to compare here. A daily run then leaves no gap.
+const DOCTORS_RESULT_FOR: SignedDuration = SignedDuration::from_hours(25);
 
 /// Like [`Auditor::examine`], followed by a comparison of hashes. Above 64 MiB, they are compared only if no
-/// member runs etcd.
+/// member runs etcd. Otherwise the last result of `doctor` is used.
 ///
 /// If results can be cached in `state_dir`, hashes and peer certificates are read only once an
 /// hour, unless they show a problem, and leader changes are counted across runs.
@@ -72,10 +72,6 @@ pub async fn examine_for_monitoring(
     cluster
 }
 
-fn hashes_file(dir: &Path, cluster: &ClusterSnapshot) -> Option<PathBuf> {
-    Some(dir.join(format!("hashes-{}.json", cluster.cluster_id.last()?)))
-}
-
 /// Awaits `comparison` unless `dir` holds a recent result without a mismatch, and saves the new result there.
 async fn cached_or_compare(
     dir: &Path,
@@ -83,9 +79,16 @@ async fn cached_or_compare(
     comparison: impl Future<Output = Dated<Comparison>>,
 ) -> Dated<Comparison> {
     let Some(file) = hashes_file(dir, cluster) else { return comparison.await };
+    let is_doctors = |last: &Dated<Comparison>| {
+        !is_small(cluster)
+            && (is_left_to_doctor(cluster)
+                || Method::choose(cluster, &Thresholds::default()).is_err())
+            && !last.result.hashes.is_empty()
+            && cluster.at.duration_since(last.at).abs() < DOCTORS_RESULT_FOR
+    };
     let mismatch = match load(&file).await {
         Some(last) if differs(&last.result) => Some(last),
-        Some(last) if is_recent(&last, cluster.at) => return last,
+        Some(last) if is_recent(&last, cluster.at) || is_doctors(&last) => return last,
         _ => None,
     };
     // Saved first, so that a run that monitoring kills is not repeated every minute. A known mismatch stays.
@@ -101,6 +104,14 @@ async fn cached_or_compare(
     latest
 }
 
+/// An etcd member that has not stored its last compaction's hash scans its database, and would pause on every run until
+/// the next compaction. There is no way to tell without requesting the hash.
+fn is_left_to_doctor(cluster: &ClusterSnapshot) -> bool {
+    let is_etcd =
+        |member: &MemberSnapshot| member.program.last().is_some() && !runs_quorate(member);
+    !is_small(cluster) && cluster.members.iter().any(is_etcd)
+}
+
 async fn compare(
     client: &Client,
     collector: &Collector,
@@ -108,11 +119,7 @@ async fn compare(
     thresholds: &Thresholds,
     earlier: Option<&Comparison>,
 ) -> Comparison {
-    // An etcd member that has not stored its last compaction's hash scans its database, and would pause on every run
-    // until the next compaction. There is no way to tell without requesting the hash.
-    let is_etcd =
-        |member: &MemberSnapshot| member.program.last().is_some() && !runs_quorate(member);
-    if !is_small(cluster) && cluster.members.iter().any(is_etcd) {
+    if is_left_to_doctor(cluster) {
         let reason = "hashes were not compared, because above 64 MiB that could pause an etcd member on every run";
         return Gap::new(reason, run_doctor(cluster)).into();
     }

@@ -1,7 +1,7 @@
 //! Keeps results between the runs of a program that monitoring starts every minute.
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -10,9 +10,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Dated;
+use quorate_observe::ClusterSnapshot;
 
 /// How long a result that shows no problem is reused.
 const REUSE_FOR: Duration = Duration::from_hours(1);
+
+pub(super) fn hashes_file(dir: &Path, cluster: &ClusterSnapshot) -> Option<PathBuf> {
+    Some(dir.join(format!("hashes-{}.json", cluster.cluster_id.last()?)))
+}
 
 pub(super) fn is_recent<T>(saved: &Dated<T>, now: Timestamp) -> bool {
     now.duration_since(saved.at).unsigned_abs() < REUSE_FOR

@@ -11,6 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_client::Client;
 
 use super::hashes::{Source, fetch_hashes, responding_voters};
+use super::method::run_doctor;
 use super::{Comparison, Gap, HASH_TIMEOUT, MemberHash};
 use quorate_advice::text::ago;
 use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot};
@@ -45,7 +46,6 @@ pub(super) async fn compare(
     cluster: &ClusterSnapshot,
     compaction: &Compaction,
 ) -> Comparison {
-    let doctor = cluster.place().doctor();
     let Compaction { revision, at, ref holders, ref left_out } = *compaction;
     let asked = responding_voters(cluster).filter(|voter| holders.contains(&voter.id)).collect();
     let found =
@@ -58,13 +58,13 @@ pub(super) async fn compare(
     if found.gaps.is_empty() && found.hashes.first().is_some_and(|hash| is_too_old(hash, later)) {
         found.gaps.push(Gap::new(
             format!("the stored hashes cover the data only up to revision {revision}, and {later} later revisions were not hashed"),
-            format!("Run `{doctor} --force-hashes` at a quiet time. It pauses each member in turn."),
+            run_doctor(cluster),
         ));
     }
     found.gaps.extend(left_out.iter().map(|reason| {
         Gap::new(
             format!("not every voter's stored hash was compared, because {reason}"),
-            format!("Check again after two more compactions, or run `{doctor} --force-hashes` at a quiet time."),
+            run_doctor(cluster),
         )
     }));
     Comparison { stored_at: Some(at), later_revisions: later, ..found }

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use prost::Message;
 use quorate_client::{Client, EtcdError, from_key_end};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -52,6 +53,20 @@ impl LiveView {
         let selection = Selection::Prefix(prefix);
         let view = Self { pacer, is_keys_only, ..Self::best_effort(client, &selection).await? };
         view.scan_pages(&selection, visit).await.map(drop)
+    }
+
+    /// A checksum of all keys at `revision`, with their values and metadata. It needs no quorum.
+    pub async fn checksum(client: &Client, revision: i64, progress: &Progress) -> Result<u32> {
+        let all = Selection::Prefix(Bytes::new());
+        let view = Self { revision, ..Self::best_effort(client, &all).await? };
+        let mut checksum = 0;
+        let add = |kv: &KeyValue| {
+            checksum = crc32c::crc32c_append(checksum, &kv.encode_length_delimited_to_vec());
+        };
+        if view.scan(&all, progress, add).await? != revision {
+            return Err(Error::Compacted(revision));
+        }
+        Ok(checksum)
     }
 
     async fn open(client: &Client, selection: &Selection, is_best_effort: bool) -> Result<Self> {
