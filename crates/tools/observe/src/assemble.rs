@@ -93,6 +93,7 @@ pub(super) fn assemble(
             Some(e.revisions.per_second())
         }),
         unmatched_endpoints: unmatched_endpoints(endpoints, &chosen, listed, cluster_id, time),
+        has_pending_endpoint: endpoints.iter().any(is_pending),
         dissenting_member_lists: disagreeing_endpoints(&ours, list.last().copied(), time),
         term,
         leader,
@@ -360,6 +361,12 @@ fn unmatched_endpoints(
             }),
         })
         .collect()
+}
+
+fn is_pending(endpoint: &EndpointCache) -> bool {
+    endpoint.origin == Origin::Given
+        && endpoint.pinned_to.is_none()
+        && !endpoint.status.was_polled()
 }
 
 /// Describes an endpoint whose Status probe fails. `None` if it does not fail.

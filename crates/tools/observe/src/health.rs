@@ -72,10 +72,16 @@ pub(super) fn classify(facts: &FailureEvidence<'_>) -> MemberState {
     let fails_at_own_address =
         |how| failures().any(|(address, failure, _)| failure == how && is_own_address(address));
     if has_peer_contact {
-        return match facts.has_just_reconnected || fails_at_own_address(Failure::NoAnswer) {
-            true => MemberState::NotReady { since },
-            false => MemberState::Unreachable { since, has_peer_contact: true },
-        };
+        if facts.has_just_reconnected || fails_at_own_address(Failure::NoAnswer) {
+            return MemberState::NotReady { since };
+        }
+        // A member that is not ready shows that only when its probe times out, long after another address has failed.
+        let is_pending =
+            |address: &Address| address.contact == Contact::NotPolled && is_own_address(address);
+        if facts.addresses.iter().any(is_pending) {
+            return MemberState::Silent { since };
+        }
+        return MemberState::Unreachable { since, has_peer_contact: true };
     }
     let is_lost = any_peer(|contact| matches!(contact, PeerContact::HasLost { .. }));
     let is_waiting = facts.peers.contains(&PeerVerdict::NotYet);
@@ -125,6 +131,16 @@ mod tests {
             since,
             members_are_local: false,
         })
+    }
+
+    #[test]
+    fn a_member_is_undecided_until_its_last_probe_has_ended() {
+        let refused = address(Origin::PeerHost, "http://10.0.1.1:2379", Failure::ConnectionRefused);
+        let hung = address(Origin::Advertised, "http://10.0.0.1:2379", Failure::NoAnswer);
+        let pending = Address { contact: Contact::NotPolled, ..hung.clone() };
+        let peers = [PeerVerdict::Reported(PeerContact::InContact)];
+        assert!(state(&[refused.clone(), pending], &peers, 2).is_undecided());
+        assert!(matches!(state(&[refused, hung], &peers, 5), MemberState::NotReady { .. }));
     }
 
     /// Exhaustive over two addresses, two peers and several durations: a member that any peer can reach is never

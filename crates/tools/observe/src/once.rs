@@ -93,6 +93,7 @@ impl ClusterSnapshot {
     /// log for long enough to tell whether it commits.
     pub fn is_fully_observed(&self) -> bool {
         self.members.iter().all(|m| is_probed(m) && !needs_more_time(m) && has_two_scrapes(m))
+            && !self.has_pending_endpoint
             && !self.has_unconfirmed_links()
             && !self.is_committing.is_pending()
     }

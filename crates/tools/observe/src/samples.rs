@@ -50,6 +50,7 @@ pub fn healthy() -> ClusterSnapshot {
         leader_changes: LeaderChanges { count: 0, window: Duration::from_secs(300) },
         members: (0..3).map(member).collect(),
         unmatched_endpoints: Vec::new(),
+        has_pending_endpoint: false,
         dissenting_member_lists: Vec::new(),
         audit: audit(),
     }

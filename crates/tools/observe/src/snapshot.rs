@@ -49,6 +49,9 @@ pub struct ClusterSnapshot {
     pub members: Vec<MemberSnapshot>,
     /// Endpoints that match no member, because they are unreachable or belong to another cluster.
     pub unmatched_endpoints: Vec<UnmatchedEndpoint>,
+    /// Whether the first probe of a configured endpoint has not ended. It may turn out to match no member.
+    #[serde(skip)]
+    pub has_pending_endpoint: bool,
     /// Endpoints whose member list differs from the one shown.
     pub dissenting_member_lists: Vec<String>,
     /// The latest results of the checks that do not run in every round.

@@ -6,7 +6,7 @@ use quorate_host::examination::{
     Examined, Fault, NO_PEERS, NOT_ACCEPTED, Next, Quote, START_TIMEOUT, State,
 };
 
-use super::fix::{about, advise, follow, lesser, or_rejoin};
+use super::fix::{about, advise, follow, lesser, or_rejoin, peer_endpoint};
 use super::peers;
 use crate::findings::recovery::if_gone_for_good;
 use crate::findings::step::{self, has_peers};
@@ -19,6 +19,7 @@ const LEFTOVER_AGE: SignedDuration = SignedDuration::from_hours(1);
 
 /// The IDs of the faults of a member whose log and files name no cause.
 const STOPPED: &str = "stopped";
+const UNLISTED: &str = "unlisted";
 pub(super) const UNKNOWN: &str = "unknown";
 
 pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Finding> {
@@ -41,6 +42,7 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
     };
     let at_peers = peers::cause(cluster, local).filter(|_| may_wait_for_peers(found));
     let cause = outdated.take_if(is_cause).or(at_peers).or(found.cause.clone());
+    let cause = cause.or_else(|| unlisted(cluster, local));
     let mut first = first(cluster, local, cause, severity);
     let has_neighbours = cluster.audit.host.as_ref().is_some_and(|host| host.has_several_members);
     if let (Some(first), Some(dir), false) = (&mut first, &found.data_nearby, has_neighbours) {
@@ -102,17 +104,52 @@ fn first(
             choose(Data::Absent, Others::None),
         ));
     }
-    let finding = advise(cluster, local, finding, &fault);
-    // Under systemd, a survivor keeps being stopped for not becoming ready.
-    Some(match fault.id.as_str() {
-UNKNOWN if found.is_log_unreadable || found.quote.is_none() => or_rejoin(cluster, local, finding).steps(cluster, Title::when("it fails again", "read its log"), [Step::ReadLog(found.supervisor.clone())]),
-UNKNOWN => or_rejoin(cluster, local, finding),
-START_TIMEOUT if !is_alone => if_gone_for_good(cluster, finding),
-NO_PEERS if cluster.members.is_empty() => finding
-.and("To start a new, empty cluster instead, list only this member in `--initial-cluster`, with the state `new`.")
-.steps(cluster, Title::when("the others are gone for good", "restore a backup"), [step::recover(cluster, Some(local), &[])]),
-_ => finding,
-})
+    if fault.id == UNLISTED {
+        let rejoin = step::rejoin(cluster, Some(local), peer_endpoint(cluster, local));
+        let title = Title::when("it should be a member of this one", "add it");
+        return Some(finding.advice(&fault.fix).steps(cluster, title, [rejoin]));
+    }
+    Some(with_alternatives(cluster, local, advise(cluster, local, finding, &fault), &fault))
+}
+
+/// What to do if the fault's own fix does not help.
+fn with_alternatives(
+    cluster: &ClusterSnapshot,
+    local: &HostMember,
+    finding: Finding,
+    fault: &Fault,
+) -> Finding {
+    let found = &local.examined;
+    match fault.id.as_str() {
+        UNKNOWN if found.is_log_unreadable || found.quote.is_none() => {
+            let read = Step::ReadLog(found.supervisor.clone());
+            let title = Title::when("it fails again", "read its log");
+            or_rejoin(cluster, local, finding).steps(cluster, title, [read])
+        }
+        UNKNOWN => or_rejoin(cluster, local, finding),
+        // Under systemd, a survivor keeps being stopped for not becoming ready.
+        START_TIMEOUT if !cluster.members.is_empty() || has_peers(cluster, found) => {
+            if_gone_for_good(cluster, finding)
+        }
+        NO_PEERS if cluster.members.is_empty() => {
+            let anew = "To start a new, empty cluster instead, list only this member in `--initial-cluster`, with the state `new`.";
+            let title = Title::when("the others are gone for good", "restore a backup");
+            finding.and(anew).steps(cluster, title, [step::recover(cluster, Some(local), &[])])
+        }
+        _ => finding,
+    }
+}
+
+/// A listed member that does not serve has a finding of the `member-up` rule. Nothing else would report this one.
+fn unlisted(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let serving = cluster.cluster_id.last()?;
+    if local.examined.state != State::Running || local.id.is_some() || cluster.members.is_empty() {
+        return None;
+    }
+    let fault = Fault::new(UNLISTED, format!("cluster {serving} does not list it"));
+    Some(fault.fix(
+        "If it belongs to another cluster, start that cluster's other members. Otherwise stop it.",
+    ))
 }
 
 /// Whether its own host shows no cause, or only that the others have not let it in.

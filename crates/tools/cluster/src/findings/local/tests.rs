@@ -1,7 +1,7 @@
 //! The steps that would do harm in the wrong situation.
 
 use quorate_advice::Supervisor;
-use quorate_host::examination::{Deleted, Examined, Fault};
+use quorate_host::examination::{Deleted, Examined, Fault, State};
 
 use crate::findings::tests::finding_in;
 use crate::findings::{Finding, Severity};
@@ -32,6 +32,17 @@ fn a_unit_is_not_restarted_if_that_deletes_its_data() {
         });
         assert_eq!(found.next_step().is_none(), is_ephemeral, "{found:#?}");
     }
+}
+
+#[test]
+fn a_server_that_runs_unlisted_is_reported_although_its_log_names_no_cause() {
+    let found = about_n1(samples::healthy(), |local| {
+        local.id = None;
+        local.sighting = Sighting::Silent;
+        local.examined.state = State::Running;
+    });
+    assert!(found.title.ends_with("does not list it"), "{found:#?}");
+    assert_eq!(found.severity, Severity::Warning);
 }
 
 #[test]
