@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use super::tests::{backup_status, finding, found, report};
 use super::*;
+use crate::plan::{Operation, advised_step};
 use quorate_observe::{
-    ClusterId, ClusterSnapshot, HostMember, HostReport, Issuer, MemberState, PeerIdentity, Port,
-    Progress, STALL_AFTER, Value, samples,
+    ClusterId, ClusterSnapshot, HostMember, HostReport, Issuer, MemberId, MemberSnapshot,
+    MemberState, PeerIdentity, Port, Progress, STALL_AFTER, Value, samples,
 };
 
 #[test]
@@ -20,6 +21,32 @@ fn health_needs_a_commit() {
     assert_eq!(verdict(Value::Known(true)), (ClusterState::Healthy, 0, (0, 0), Some(1)));
     assert_eq!(verdict(Value::Known(false)), (ClusterState::Degraded, 2, (1, 0), None));
     assert_eq!(verdict(Value::unknown("denied")), (ClusterState::Unconfirmed, 3, (0, 1), Some(1)));
+}
+
+#[test]
+fn commits_without_a_majority_lead_to_no_change_of_the_members() {
+    let mut cluster = samples::one_down();
+    let mut ghost = cluster.members[2].clone();
+    ghost.id = MemberId(7);
+    cluster.members.push(ghost);
+    let report = evaluate(&cluster, &Thresholds::default());
+    let problems = Vec::from_iter(report.findings.iter().filter(|it| it.severity < Severity::Info));
+    assert!(problems.len() == 1 && problems[0].title.contains("contradicts"), "{problems:#?}");
+    assert!(problems[0].remedies.is_empty());
+    let removal = Operation::Remove { member: MemberId(7) };
+    assert!(advised_step(&cluster, &removal).is_err());
+    cluster.members.push(MemberSnapshot { id: MemberId(8), ..cluster.members[1].clone() });
+    assert!(advised_step(&cluster, &removal).is_ok());
+}
+
+#[test]
+fn a_member_that_never_started_is_not_removed_without_quorum() {
+    let mut cluster = samples::no_quorum();
+    cluster.members[2] = samples::never_started().members.remove(2);
+    let report = evaluate(&cluster, &Thresholds::default());
+    let finding = report.findings.iter().find(|it| it.rule == Rule::MemberStarted).unwrap();
+    assert!(!finding.advice.contains("remove it"), "{finding:#?}");
+    assert!(finding.remedies.iter().all(|remedy| remedy.act.is_none()), "{finding:#?}");
 }
 
 #[test]

@@ -328,12 +328,16 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         if let Some(pod) = Pod::of(snapshot, member) {
             return Some(pod.advise(finding, false));
         }
-        let finding = finding
-            .advice(with_data_caution(
-                snapshot,
-                &format!("Start the member, or remove it if it is not needed.{caution}"),
-            ))
-            .remedy(Remedy::manual("start it with --initial-cluster-state=existing"));
+        let finding =
+            finding.remedy(Remedy::manual("start it with --initial-cluster-state=existing"));
+        if snapshot.is_quorum_lost() {
+            let advice = "Start the member. Members cannot be removed without quorum.";
+            return Some(finding.advice(advice).look_closer(snapshot, member.id));
+        }
+        let finding = finding.advice(with_data_caution(
+            snapshot,
+            &format!("Start the member, or remove it if it is not needed.{caution}"),
+        ));
         if !member.is_learner {
             return Some(examine_or_remove(snapshot, member, finding, remove));
         }

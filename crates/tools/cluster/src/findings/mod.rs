@@ -7,6 +7,7 @@ mod alerts;
 mod backup;
 mod certificates;
 mod consistency;
+mod contradiction;
 mod corruption;
 mod counters;
 mod coverage;

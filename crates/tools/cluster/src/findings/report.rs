@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::{Definition, RULES};
 use super::{
-    FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, backup, coverage, load,
-    other_hosts,
+    FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, backup, contradiction, coverage,
+    load, other_hosts,
 };
 use crate::audit::{Gap, GapKind};
 use quorate_observe::{ClusterSnapshot, Measure, MemberId, Reach, Reachability, Value};
@@ -375,6 +375,7 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     report.findings = report.findings.into_iter().map(|it| it.with_a_next_step(snapshot)).collect();
     other_hosts::add(&mut report, snapshot, thresholds);
     report.findings.extend(backup::hosts_without_agent(snapshot));
+    contradiction::replace_findings(&mut report, snapshot);
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
     report.state = ClusterState::of(snapshot, report.reachability.quorum, has_warnings);
     report.fold(snapshot);

@@ -21,6 +21,14 @@ pub(super) fn serving(cluster: &ClusterSnapshot) -> Check {
     Check::required("cluster is serving reads", serves, problem)
 }
 
+/// Blocks a removal while the member list may have members that Raft lacks, because etcd would crash on every member.
+pub(super) fn trusted_member_list(cluster: &ClusterSnapshot) -> Option<Check> {
+    let problem = "writes commit without a majority of the listed voters, so the list may be wrong";
+    cluster
+        .commits_without_majority()
+        .then(|| Check::required("member list is plausible", false, problem))
+}
+
 /// Every started voter is healthy and keeps up with the log. A NOSPACE alarm is accepted, since such a member still serves reads.
 pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
     let is_unhealthy = |member: &&MemberSnapshot| {

@@ -3,7 +3,7 @@
 use super::checks::{
     all_healthy, can_lead, confirmed_down, is_listed, keeps_quorum, leads, new_peer_urls,
     no_voter_down, one_change_at_a_time, remaining_data_agrees, remaining_voters_respond,
-    same_data, serving,
+    same_data, serving, trusted_member_list,
 };
 use super::command::Etcdctl;
 use super::operation::command;
@@ -111,6 +111,7 @@ pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
 pub(super) fn remove_checks(cluster: &ClusterSnapshot, id: MemberId) -> Vec<Check> {
     let member = cluster.member(id);
     let mut checks = vec![serving(cluster), is_listed(member, id), keeps_quorum(cluster, member)];
+    checks.extend(trusted_member_list(cluster));
     checks.extend(remaining_voters_respond(cluster, member));
     checks.extend(member.and_then(|member| confirmed_down(cluster, member)));
     checks
