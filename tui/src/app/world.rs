@@ -12,6 +12,7 @@ use quorate_cluster::timeline::Timeline;
 use quorate_host::examination::BackupService;
 use quorate_observe::{ClusterSnapshot, HostMember, MemberId, MemberSnapshot, Role};
 use ratatui::layout::Position;
+use unicode_width::UnicodeWidthStr;
 
 use super::{Effect, Request, Settings};
 use crate::actions::{Draft, Interrupted, Jobs, Replaced};
@@ -263,6 +264,12 @@ impl World {
                 Err(format!("unknown member {text}; the members are {}", names.join(", ")))
             }
         }
+    }
+
+    /// The columns that the longest member name takes on the screen.
+    pub fn name_width(&self) -> usize {
+        let names = self.cluster.members.iter().map(|member| member.label());
+        names.map(|name| self.look.symbols.displayed(&name).width()).max().unwrap_or(0)
     }
 
     /// This cluster's members on this host, as of the last examination. A replay has none.

@@ -91,14 +91,21 @@ impl Plot {
 
     pub fn draw(mut self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let look = &world.look;
-        self.panel.footer = self.legend(Panel::text_width(rect.width), look);
+        let mut legend = self.legend(rect, look);
+        self.panel.footer = legend.pop().unwrap_or_default();
         self.panel.draw(look, buffer, rect);
+        // The last line of the legend is in the border. The others take rows from the data.
+        let n_legend_rows = legend.len() as u16;
+        for (line, y) in legend.iter().zip(rect.bottom().saturating_sub(n_legend_rows + 1)..) {
+            let row = Rect { y, height: 1, ..Panel::inner(rect) };
+            Area::new(buffer, row, &look.symbols).spans(1, line);
+        }
         let data = Rect {
             x: rect.x + DATA_LEFT,
             y: rect.y + 1,
             width: rect.width.saturating_sub(DATA_LEFT + DATA_RIGHT),
             // The borders, the time axis and its labels.
-            height: rect.height.saturating_sub(4),
+            height: rect.height.saturating_sub(4 + n_legend_rows),
         };
         if data.is_empty() {
             return;
@@ -131,12 +138,21 @@ impl Plot {
         if look.symbols.is_utf8 { '━' } else { ascii_marker(index) }
     }
 
-    /// The traces with their values. Where that does not fit, the values are dropped, and then most spaces.
-    fn legend(&self, room: usize, look: &Appearance) -> Line<'static> {
-        let line = |has_values: bool, space: &str| {
+    /// How many names of this width go on each line of a wrapped legend. `None` if the chart has too few rows for that.
+    pub fn names_per_line(n_names: usize, name_width: usize, rect: Rect) -> Option<usize> {
+        // Each name has a swatch and a space before it, and all but the last have a gap of 2 columns after it.
+        let per_line = (Panel::text_width(rect.width) + 2) / (name_width + 4);
+        let n_spare_rows = usize::from(rect.height.saturating_sub(Self::HEIGHT_MIN) / 2);
+        (per_line > 0 && n_names <= per_line * (n_spare_rows + 1)).then_some(per_line)
+    }
+
+    /// The traces with their values. Where that does not fit, the values are dropped, and then most spaces. If that
+    /// does not fit either, the legend wraps.
+    fn legend(&self, rect: Rect, look: &Appearance) -> Vec<Line<'static>> {
+        let line = |traces: &[(usize, &Trace)], has_values: bool, space: &str| {
             let mut line = Line::default();
-            for (index, trace) in self.traces.iter().enumerate() {
-                let gap = if index == 0 { String::new() } else { format!(" {space}") };
+            for &(index, trace) in traces {
+                let gap = if line.spans.is_empty() { String::new() } else { format!(" {space}") };
                 let swatch = Self::swatch(index, look);
                 line.push_span(Span::styled(format!("{gap}{swatch}{space}"), trace.style));
                 line.push_span(trace.name.clone());
@@ -146,8 +162,17 @@ impl Plot {
             }
             line
         };
-        let mut spaced = [true, false].into_iter().map(|has_values| line(has_values, " "));
-        spaced.find(|line| line.width() <= room).unwrap_or_else(|| line(false, ""))
+        let all = Vec::from_iter(self.traces.iter().enumerate());
+        let forms = [(true, " "), (false, " "), (false, "")].into_iter();
+        let mut lines = forms.map(|(has_values, space)| line(&all, has_values, space));
+        if let Some(fitting) = lines.find(|line| line.width() <= Panel::text_width(rect.width)) {
+            return vec![fitting];
+        }
+        let name_width = self.traces.iter().map(|trace| trace.name.width()).max().unwrap_or(0);
+        match Self::names_per_line(all.len(), name_width, rect) {
+            Some(n_names) => all.chunks(n_names).map(|traces| line(traces, false, " ")).collect(),
+            None => vec![line(&all, false, "")],
+        }
     }
 
     fn draw_value_axis(&self, top: f64, look: &Appearance, buffer: &mut Buffer, data: Rect) {

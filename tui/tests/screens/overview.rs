@@ -145,3 +145,39 @@ fn requests_are_summed_over_the_members() {
     assert!(shows(samples::unreachable(), "REQUESTS >=2,724/s"));
     assert!(shows(samples::etcd_3_4(), "WRITES 1,310 rev/s"));
 }
+
+fn five_named(prefix: &str) -> ClusterSnapshot {
+    let mut cluster = healthy_with(5);
+    for (number, member) in cluster.members.iter_mut().enumerate() {
+        member.name = format!("{prefix}-{number}");
+    }
+    cluster
+}
+
+#[test]
+fn names_are_whole_while_there_is_room() {
+    for prefix in ["controller", "etcd-prod-eu-central-1a"] {
+        for (width, height) in [(80, 24), (160, 45)] {
+            let session = Session::of(five_named(prefix), width, height);
+            let text = session.text();
+            assert!((0..5).all(|n| text.contains(&format!(" {prefix}-{n} "))), "{text}");
+            let leader = &session.rows()[if height == 24 { 2 } else { 4 }];
+            assert!(leader.contains(&format!("{prefix}-0 ")), "{text}");
+        }
+    }
+}
+
+/// This includes the legends of the charts, which wrap.
+#[test]
+fn a_large_terminal_cuts_no_name() {
+    let text = Session::of(five_named("controller"), 160, 45).shows("━ controller-4").text();
+    assert!(!text.split(' ').any(|word| word.contains('…') && word.ends_with("-0")), "{text}");
+}
+
+#[test]
+#[ignore = "long"]
+fn five_members_with_long_names() {
+    let open =
+        |width, height| Session::of(five_named("etcd-prod-eu-central-1a"), width, height).app;
+    compare("overview_long_names", &[(80, 24), (160, 45)], open);
+}

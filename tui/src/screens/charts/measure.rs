@@ -63,18 +63,22 @@ impl MeasureChart {
         }
         panel.note = Span::styled(notes.join(&dot), theme.quiet).into();
         let time = TimeAxis::new(world, self.span, rect.width);
-        let traces = self.traces(world, time, Panel::text_width(rect.width));
+        let traces = self.traces(world, time, rect);
         let cursor = self.cursor.map(|(from, to)| from + to.duration_since(from) / 2);
         let unit = measure_unit(self.measure);
         Plot { panel, time, unit, traces, limit, cursor }.draw(world, buffer, rect);
     }
 
-    fn traces(&self, world: &World, time: TimeAxis, legend_width: usize) -> Vec<Trace> {
+    fn traces(&self, world: &World, time: TimeAxis, rect: Rect) -> Vec<Trace> {
         let (look, theme) = (&world.look, &world.look.theme);
         let members = &world.cluster.members;
         let n_shown = if self.only.is_some() { 1 } else { members.len().max(1) };
         let names: Vec<_> = members.iter().map(|m| (m.label(), m.id.to_string())).collect();
-        let name_width = (legend_width / n_shown).saturating_sub(4).clamp(4, 16);
+        let whole = world.name_width();
+        let share = (Panel::text_width(rect.width) + 1) / n_shown;
+        // In the tightest one-line legend, a name needs 2 more columns. Shortened names keep the usual spaces.
+        let has_room = whole + 2 <= share || Plot::names_per_line(n_shown, whole, rect).is_some();
+        let name_width = share.saturating_sub(4).max(if has_room { whole } else { 0 }).max(4);
         let names = distinct(&names, name_width, &look.symbols);
         let selected = world.selected().map(|member| member.id);
         let series = world.timeline.series();

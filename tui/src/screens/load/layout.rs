@@ -130,5 +130,10 @@ fn draw_pane(screen: &LoadScreen, tabs: &[Pane], world: &World, buffer: &mut Buf
     }
     let rows = Panel::rows(rect);
     let mut area = Area::new(buffer, Rect { width: rows.width - 1, ..rows }, &look.symbols);
-    draw_table(table.columns, &table.rows, screen.list_of(pane), has_focus, look, &mut area, 0);
+    let mut columns = table.columns.to_vec();
+    // Minor columns are dropped before a name is cut.
+    for column in columns.iter_mut().filter(|column| column.heading == "MEMBER") {
+        column.width = column.width.max(world.name_width().min(area.width() / 2));
+    }
+    draw_table(&columns, &table.rows, screen.list_of(pane), has_focus, look, &mut area, 0);
 }

@@ -68,6 +68,9 @@ const BY_IMPORTANCE: [Column; 16] = [
     Column::Read,
 ];
 
+/// How many of the most important columns are kept at the expense of long names.
+const N_ESSENTIAL: usize = 6;
+
 /// Where the first column starts, after the margin, the selection marker and the health symbol.
 pub const LEFT: usize = 5;
 /// Room for `unreachable` and `never started`.
@@ -114,8 +117,14 @@ impl Column {
             widths.max().unwrap_or(0).clamp(at_least, at_most)
         };
         match self {
-            // At most a quarter of the screen. Longer names are shortened so that they stay distinct.
-            Self::Name => longest(MemberSnapshot::label, 6, (screen_width / 4).max(12)),
+            // Names may take what the essential columns leave. Longer ones are shortened so that they stay distinct.
+            Self::Name => {
+                let others = BY_IMPORTANCE[1..N_ESSENTIAL].iter();
+                let taken: usize =
+                    others.map(|column| column.width(members, screen_width, symbols) + GAP).sum();
+                let room = screen_width.saturating_sub(LEFT + 1 + taken);
+                longest(MemberSnapshot::label, 6, room.max(screen_width / 4).max(12))
+            }
             Self::State if screen_width < 99 => STATE_WIDTH - 2,
             Self::State => STATE_WIDTH,
             Self::Id => 16,

@@ -26,7 +26,11 @@ use crate::widgets::Panel;
 /// On shorter screens, labels and values share one row.
 const HEIGHT_FOR_PANEL: u16 = 28;
 
-const LEADER_WIDTH: usize = 12;
+const LEADER_WIDTH_MIN: usize = 12;
+/// The leader's tile has the stale marker before the name, and a space after it.
+const LEADER_MARGIN: usize = 2;
+/// A long leader name may displace the tiles above this rank.
+const ESSENTIAL_RANK_MAX: u8 = 3;
 
 /// The rows that the headline takes on a screen of this height.
 pub fn height(screen_height: u16) -> u16 {
@@ -53,6 +57,8 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
 /// Draws labels and values on one row. The header already shows the status and the quorum.
 fn draw_row(world: &World, area: &mut Area<'_>) {
     let mut tiles = metric_tiles(world);
+    let taken: usize = essential(&tiles).map(|tile| tile.label.len() + 1 + tile.width).sum();
+    tiles.push(leader_tile(world, area.width().saturating_sub(taken + "LEADER ".len())));
     tiles.sort_by_key(|tile| tile.rank);
     let mut x = 1;
     for tile in tiles {
@@ -74,6 +80,9 @@ pub fn draw_tiles(world: &World, has_status: bool, buffer: &mut Buffer, rect: Re
     if has_status {
         tiles.insert(0, status(world));
     }
+    let taken: usize = essential(&tiles).map(|tile| tile.width).sum();
+    let after_quorum = usize::from(has_status) + 1;
+    tiles.insert(after_quorum, leader_tile(world, area.width().saturating_sub(taken)));
     let width_of = |tiles: &[Tile]| tiles.iter().map(|tile| tile.width).sum::<usize>();
     while width_of(&tiles) > area.width() {
         let rank_max = tiles.iter().map(|tile| tile.rank).max();
@@ -117,6 +126,16 @@ impl Tile {
     }
 }
 
+fn essential(tiles: &[Tile]) -> impl Iterator<Item = &Tile> {
+    tiles.iter().filter(|tile| tile.rank <= ESSENTIAL_RANK_MAX)
+}
+
+/// The tile is sized for the longest name, so that nothing moves after an election.
+fn leader_tile(world: &World, room: usize) -> Tile {
+    let width = (world.name_width() + LEADER_MARGIN).min(room).max(LEADER_WIDTH_MIN);
+    Tile::new("LEADER", width, 1, leader(&world.cluster, width, &world.look))
+}
+
 fn metric_tiles(world: &World) -> Vec<Tile> {
     let (cluster, look) = (&*world.cluster, &world.look);
     let text = |text| (text, look.theme.text);
@@ -127,7 +146,6 @@ fn metric_tiles(world: &World) -> Vec<Tile> {
     let requests = requests.unwrap_or_else(|| look.symbols.unknown.into());
     let backup = backup(world);
     vec![
-        Tile::new("LEADER", LEADER_WIDTH, 1, leader(cluster, look)),
         Tile::new("TERM", 7, 7, text(value_text(&cluster.term, look, |n| count(*n)))),
         Tile::new("REVISION", 15, 8, text(revision)),
         Tile::new("REQUESTS", 11, requests_rank, text(requests)),
@@ -209,24 +227,26 @@ fn backup(world: &World) -> (String, Style) {
     }
 }
 
-fn leader(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
+fn leader(cluster: &ClusterSnapshot, width: usize, look: &Appearance) -> (String, Style) {
+    let name_of = |id: MemberId| name(cluster, id, width - LEADER_MARGIN, look);
     match &cluster.leader {
         Value::Known(None) => ("none".into(), look.theme.critical),
         Value::Stale { value: None, .. } | Value::Unknown(_) => {
             (look.symbols.unknown.into(), look.theme.text)
         }
-        Value::Known(Some(id)) => (name(cluster, *id, look), look.theme.strong),
-        Value::Stale { value: Some(id), age } => (
-            format!("{}{} {}", look.symbols.stale, name(cluster, *id, look), short_age(*age)),
-            look.theme.quiet,
-        ),
+        Value::Known(Some(id)) => (name_of(*id), look.theme.strong),
+        Value::Stale { value: Some(id), age } => {
+            let marked = format!("{}{}", look.symbols.stale, name_of(*id));
+            let with_age = format!("{marked} {}", short_age(*age));
+            (if with_age.width() < width { with_age } else { marked }, look.theme.quiet)
+        }
     }
 }
 
 /// The member's name, shortened so that it stays distinct from the others.
-fn name(cluster: &ClusterSnapshot, id: MemberId, look: &Appearance) -> String {
+fn name(cluster: &ClusterSnapshot, id: MemberId, width: usize, look: &Appearance) -> String {
     let names: Vec<_> = cluster.members.iter().map(|m| (m.label(), m.id.to_string())).collect();
-    let mut named = cluster.members.iter().zip(distinct(&names, LEADER_WIDTH - 1, &look.symbols));
+    let mut named = cluster.members.iter().zip(distinct(&names, width, &look.symbols));
     named.find(|(member, _)| member.id == id).map_or_else(|| id.to_string(), |(_, name)| name)
 }
 

@@ -62,7 +62,7 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
 /// The arrangement of the member panels, if they fit on a screen of this size. Only the table has rows for endpoints
 /// that match no member.
 pub(super) fn panel_grid(world: &World, screen: Rect) -> Option<PanelGrid> {
-    let grid = PanelGrid::new(world.cluster.members.len(), screen.width)?;
+    let grid = PanelGrid::new(world.cluster.members.len(), world.name_width(), screen.width)?;
     let room = screen.height.saturating_sub(headline::height(screen.height) + ROWS_BELOW_PANELS);
     let fits = screen.width >= PANELS_WIDTH_MIN && grid.height() <= room;
     (fits && world.cluster.unmatched_endpoints.is_empty()).then_some(grid)

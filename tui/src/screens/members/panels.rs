@@ -16,6 +16,8 @@ use crate::style::{Align, Area, bytes, distinct, highlighted, joined, short_age}
 use crate::widgets::{Drawn, Panel, grid};
 
 const PANEL_WIDTH_MIN: u16 = 32;
+/// The columns of a panel's top border besides the name: its ends, the symbols before the name and the state after it.
+const TITLE_FRAME: usize = 25;
 /// The rows of a panel besides its values: two borders, the version, the gauge and the sizes.
 const FIXED_ROWS: u16 = 5;
 /// The narrowest column of values, including the gap before it.
@@ -44,10 +46,11 @@ pub struct PanelGrid {
 }
 
 impl PanelGrid {
-    /// The arrangement with the fewest rows. `None` if there are no members.
-    pub fn new(n_members: usize, width: u16) -> Option<Self> {
+    /// The arrangement with the fewest rows whose panels have room for whole names. `None` if there are no members.
+    pub fn new(n_members: usize, name_width: usize, width: u16) -> Option<Self> {
         let n_members = u16::try_from(n_members).ok().filter(|n| *n > 0)?;
-        let n_rows = n_members.div_ceil((width / PANEL_WIDTH_MIN).max(1));
+        let panel_width = u16::try_from(name_width + TITLE_FRAME).ok()?.max(PANEL_WIDTH_MIN);
+        let n_rows = n_members.div_ceil((width / panel_width).max(1));
         let n_columns = n_members.div_ceil(n_rows);
         let room = (width / n_columns).saturating_sub(2);
         let values_per_row = [6, 3, 2].into_iter().find(|n| n * VALUE_WIDTH_MIN <= room);
@@ -71,8 +74,8 @@ impl PanelGrid {
         let (look, theme) = (&world.look, &world.look.theme);
         let members = &world.cluster.members;
         let names: Vec<_> = members.iter().map(|m| (m.label(), m.id.to_string())).collect();
-        // Leave room for the symbols before the name and the state after it.
-        let name_width = Panel::text_width(rect.width / self.n_columns).saturating_sub(19).max(7);
+        let name_width =
+            usize::from(rect.width / self.n_columns).saturating_sub(TITLE_FRAME).max(7);
         let names = distinct(&names, name_width, &look.symbols);
         let rows = rows(world);
         let shown = screen.list.shown(&rows);
