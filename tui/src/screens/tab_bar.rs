@@ -1,4 +1,4 @@
-//! The row above the footer: every main screen with its shortcut, and the current one highlighted.
+//! The row above the footer: the main screens with their shortcuts, and the current one highlighted.
 
 use std::ops::Range;
 
@@ -11,30 +11,34 @@ use crate::app::{App, Location};
 use crate::keymap::Action;
 use crate::style::{Area, highlighted};
 
-/// Each tab's action, name and short name. The short names fill exactly 80 columns.
-const TABS: [(Action, &str, &str); 11] = [
-    (Action::Screen(1), "members", "members"),
-    (Action::Screen(2), "findings", "findings"),
-    (Action::Screen(3), "charts", "charts"),
-    (Action::Screen(4), "keys", "keys"),
-    (Action::Screen(5), "watch", "watch"),
-    (Action::Screen(6), "leases", "lease"),
-    (Action::Screen(7), "auth", "auth"),
-    (Action::Screen(8), "alarms", "alarm"),
-    (Action::Screen(9), "events", "event"),
-    (Action::Screen(0), "load", "load"),
-    (Action::Backups, "backups", "backup"),
+/// Each tab's action, name and rank. On narrow terminals, tabs with a higher rank are dropped first.
+const TABS: [(Action, &str, u8); 11] = [
+    (Action::Screen(1), "members", 0),
+    (Action::Screen(2), "findings", 1),
+    (Action::Screen(3), "charts", 5),
+    (Action::Screen(4), "keys", 2),
+    (Action::Screen(5), "watch", 6),
+    (Action::Screen(6), "leases", 7),
+    (Action::Screen(7), "auth", 10),
+    (Action::Screen(8), "alarms", 9),
+    (Action::Screen(9), "events", 8),
+    (Action::Screen(0), "load", 4),
+    (Action::Backups, "backups", 3),
 ];
+
+/// Stands for the dropped tabs. The help lists them.
+const MORE: (Action, &str) = (Action::Help, "more");
+
+/// A tab's action, the terminal columns that it occupies, and its text.
+type Tab = (Action, Range<usize>, Line<'static>);
 
 /// How much room the tabs take. The first form that fits is used.
 #[derive(Clone, Copy)]
 enum Form {
     Padded,
     Spaced,
-    /// No space between the shortcut and the short name, as in `htop`.
-    Compact,
-    /// Only the current tab has a name.
-    ShortcutsOnly,
+    /// Only the current tab and those below this rank, followed by [`MORE`].
+    Below(u8),
 }
 
 /// The tab that a screen belongs to. `None` for the screen of an etcd key, which keeps the tab that it was opened from.
@@ -67,18 +71,22 @@ fn current(app: &App) -> Action {
     opened.or_else(|| tab_of(&app.screen().location())).unwrap_or(Action::Screen(4))
 }
 
-/// The tabs in one form, each with the terminal columns that it occupies.
-fn tabs_in(form: Form, app: &App) -> Vec<(Action, Range<usize>, Line<'static>)> {
-    let (look, current, mut end) = (&app.world.look, current(app), 0);
-    let tab = |(action, name, short): (Action, &str, &str)| {
+fn tabs_in(form: Form, app: &App) -> Vec<Tab> {
+    let look = &app.world.look;
+    let current = current(app);
+    let mut shown = Vec::from_iter(TABS.into_iter().filter_map(|(action, name, rank)| {
+        let is_dropped = matches!(form, Form::Below(limit) if rank >= limit && action != current);
+        (!is_dropped).then_some((action, name))
+    }));
+    if shown.len() < TABS.len() {
+        shown.push(MORE);
+    }
+    let mut end: usize = 0;
+    let tab = |(action, name): (Action, &str)| {
         let shortcut = app.world.keymap.label(action);
         let (gap, shortcut, name) = match form {
-            Form::Padded => (0, format!(" {shortcut}"), format!(" {name} ")),
-            Form::Compact => {
-                (1, shortcut.clone(), short.strip_prefix(&shortcut).unwrap_or(short).to_owned())
-            }
-            Form::ShortcutsOnly if action != current => (2, shortcut, String::new()),
-            Form::Spaced | Form::ShortcutsOnly => (1, shortcut, format!(" {name}")),
+            Form::Padded | Form::Below(_) => (0, format!(" {shortcut}"), format!(" {name} ")),
+            Form::Spaced => (1, shortcut, format!(" {name}")),
         };
         let line = Line::from(vec![
             Span::styled(shortcut, look.theme.title),
@@ -88,19 +96,20 @@ fn tabs_in(form: Form, app: &App) -> Vec<(Action, Range<usize>, Line<'static>)> 
         end = columns.end;
         (action, columns, if action == current { highlighted(line, 0, look) } else { line })
     };
-    TABS.into_iter().map(tab).collect()
+    shown.into_iter().map(tab).collect()
 }
 
 /// A file that is browsed without a cluster has no other screens, and so no tabs.
-fn tabs(app: &App, width: u16) -> Vec<(Action, Range<usize>, Line<'static>)> {
+fn tabs(app: &App, width: u16) -> Vec<Tab> {
     if !app.world.has_cluster() {
         return Vec::new();
     }
+    let partial = (1..TABS.len() as u8).rev().map(Form::Below);
     let mut forms =
-        [Form::Padded, Form::Spaced, Form::Compact].into_iter().map(|form| tabs_in(form, app));
+        [Form::Padded, Form::Spaced].into_iter().chain(partial).map(|form| tabs_in(form, app));
     let fitting =
         forms.find(|tabs| tabs.iter().all(|(_, columns, _)| columns.end <= usize::from(width)));
-    fitting.unwrap_or_else(|| tabs_in(Form::ShortcutsOnly, app))
+    fitting.unwrap_or_else(|| tabs_in(Form::Below(0), app))
 }
 
 pub fn draw(app: &App, buffer: &mut Buffer) {

@@ -20,13 +20,22 @@ fn tabs_do_not_pile_up_in_the_breadcrumb() {
 }
 
 #[test]
-fn every_screen_is_named_from_80_columns_on() {
-    let names = "1members 2findings 3charts 4keys 5watch 6lease 7auth 8alarm 9event 0load backup";
-    for width in [80, 100, 160] {
-        let bar = after("6", width).rows()[22].replace(' ', "");
-        assert!(names.split(' ').all(|name| bar.contains(name)), "{width}: {bar}");
+fn every_screen_is_named_from_100_columns_on() {
+    let names = "1 members 2 findings 3 charts 4 keys 5 watch 6 leases 7 auth 8 alarms 9 events 0 load b backups";
+    for width in [100, 160] {
+        after("6", width).shows(names);
     }
-    assert_eq!(after("6", 60).rows()[22], "  1  2  3  4  5 6 leases  7  8  9  0  b");
+}
+
+#[test]
+fn a_narrow_terminal_drops_whole_tabs_but_not_the_current_one() {
+    for (keys, width, bar) in [
+        ("", 80, " 1 members  2 findings  3 charts  4 keys  5 watch  0 load  b backups  ? more"),
+        ("6", 80, " 1 members  2 findings  3 charts  4 keys  6 leases  0 load  b backups  ? more"),
+        ("6", 60, " 1 members  2 findings  4 keys  6 leases  b backups  ? more"),
+    ] {
+        assert_eq!(after(keys, width).rows()[22], bar);
+    }
 }
 
 #[test]
@@ -45,7 +54,7 @@ fn the_current_tab_is_highlighted() {
 
 #[test]
 fn a_click_switches_tabs_unless_a_dialog_is_open() {
-    let x = after("", 80).rows()[22].find("auth").expect("a tab") as u16;
+    let x = after("", 80).rows()[22].find("backups").expect("a tab") as u16;
     let clicked = |keys| after(keys, 80).on_reply(Message::Click(x, 22)).app.screen().location();
-    assert_eq!((clicked(""), clicked("?")), (Location::Auth, Location::Members));
+    assert_eq!((clicked(""), clicked("?")), (Location::Backups, Location::Members));
 }

@@ -67,7 +67,7 @@ impl Operator {
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let terminal = Terminal::open(80, 24);
         terminal.type_line(&shlex::try_join(words.filter_map(|word| word.to_str()))?);
-        terminal.wait_for_all(&["3 of 3 alive", "1members", "? help"]);
+        terminal.wait_for_all(&["3 of 3 alive", "1 members", "? help"]);
         Ok(Self { terminal, lab })
     }
 
@@ -158,7 +158,7 @@ impl Operator {
     }
 
     fn find_what_fills_the_database(&mut self) -> Result<()> {
-        ["4keys", "Tab space usage", "Enter measure"].iter().for_each(|hint| self.follow(hint));
+        ["4 keys", "Tab space usage", "Enter measure"].iter().for_each(|hint| self.follow(hint));
         let screen = self.terminal.wait_for_all(&["/images/", "/app/", "KiB"]);
         assert!(screen.find("/images/") < screen.find("/app/"), "{screen}");
         self.follow("Tab key tree");
@@ -177,7 +177,7 @@ impl Operator {
         other.write("app.json", file);
         other.connect("--write");
         std::mem::swap(&mut self.terminal, &mut other.terminal);
-        self.follow("4keys");
+        self.follow("4 keys");
         self.follow("a actions");
         self.choose("keys", "import from a file");
         self.terminal.wait_for("type the name of a file");
@@ -213,7 +213,7 @@ impl Operator {
 
     fn back_up(&mut self) -> Result<()> {
         let host = &self.lab.hosts[0];
-        self.follow("1members");
+        self.follow("1 members");
         self.terminal.wait_for("BACKUP none here: run setup");
         host.run("quorate backup setup --yes --store /mnt/shared/etcd --schedule @yearly --delta-every off")?;
         let list = || host.run("quorate backup list");
@@ -231,7 +231,7 @@ impl Operator {
     }
 
     fn find_a_key(&mut self) -> Result<()> {
-        self.follow("4keys");
+        self.follow("4 keys");
         self.follow("/ search");
         self.enter("checkout");
         self.terminal.wait_for_all(&[KEY, "1 found among 3 keys"]);
@@ -269,7 +269,7 @@ impl Operator {
             self.lab
                 .etcdctl(0, &["put", &format!("/0-flags/f{number}"), &format!("value-{number}")])?;
         }
-        self.follow("4keys");
+        self.follow("4 keys");
         self.follow("Esc tree");
         self.select_in_tree("/0-flags/");
         self.follow("Enter open");
@@ -307,7 +307,7 @@ impl Operator {
     fn move_the_leader(&mut self) -> Result<()> {
         let next = usize::from(self.leader()? == 0);
         let name = &self.lab.hosts[next].name;
-        self.follow("1members");
+        self.follow("1 members");
         self.select("MEMBERS", name);
         self.follow("a actions");
         self.choose(name, "make leader");
@@ -333,7 +333,7 @@ impl Operator {
     fn clear_nospace(&mut self) -> Result<()> {
         let fill = "while head -c 1000000 /dev/zero | quorate ctl --local put /images/big; do :; done 2>&1";
         assert!(self.lab.hosts[0].run(fill)?.contains("space exceeded"));
-        self.follow("1members");
+        self.follow("1 members");
         self.terminal.wait_for("ALARMS NOSPACE");
         self.follow("a actions");
         self.terminal.wait_for("▸   reclaim space and disarm");
