@@ -20,7 +20,8 @@ use events::{Events, Problem};
 use labels::record_state_change;
 use quorate_advice::text::short_duration;
 use quorate_observe::{
-    Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
+    Alarm, AlarmKind, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series,
+    Value,
 };
 
 /// How many resolved findings are kept.
@@ -159,6 +160,8 @@ impl Timeline {
         let mut new_or_worse = Vec::new();
         for finding in &mut self.report.findings {
             let previous = before.findings.iter().find(|old| old.is_same(finding));
+            let previous =
+                previous.or_else(|| before.findings.iter().find(|old| is_regraded(old, finding)));
             let since = previous.and_then(|old| old.since);
             finding.since = since.or_else(|| Some(start_time(cluster, finding)));
             // `Severity` sorts the worst first.
@@ -166,12 +169,20 @@ impl Timeline {
                 new_or_worse.push(finding.clone());
             }
         }
-        let is_over = |old: &Finding| !self.report.findings.iter().any(|now| now.is_same(old));
-        let ended: Vec<Finding> = before.findings.into_iter().filter(is_over).collect();
+        let current = &self.report.findings;
+        let is_gone = |old: &Finding| !current.iter().any(|now| now.is_same(old));
+        self.resolved.retain(is_gone);
+        let mut ended = Vec::new();
+        for old in before.findings.into_iter().filter(is_gone) {
+            match current.iter().find(|now| is_regraded(&old, now)) {
+                Some(now) => self.events.continue_as(&problem_of(&old), &problem_of(now)),
+                None if is_superseded(cluster, &old) => {}
+                None => ended.push(old),
+            }
+        }
         // The findings of the first successful snapshot are not changes, so they create no events.
         let is_first = self.last.is_none();
         for finding in new_or_worse {
-            self.resolved.retain(|resolved| !resolved.is_same(&finding));
             if !is_first && creates_event(&finding) {
                 let weight = match finding.severity {
                     Severity::Critical => EventSeverity::Critical,
@@ -371,6 +382,23 @@ fn span(since: Timestamp, until: Timestamp) -> String {
 
 fn problem_of(finding: &Finding) -> Problem {
     Problem::Finding { rule: finding.rule, subject: finding.subject.clone() }
+}
+
+/// Whether `now` is the problem of `old` at another severity. Rules that group members by severity put it into the
+/// subject, so such a finding changes its identity when it gets worse or better.
+fn is_regraded(old: &Finding, now: &Finding) -> bool {
+    let ungraded = |finding: &Finding| finding.subject.replace(finding.severity.label(), "");
+    let shares_members =
+        old.members == now.members || old.members.iter().any(|id| now.members.contains(id));
+    old.rule == now.rule
+        && old.severity != now.severity
+        && shares_members
+        && ungraded(old) == ungraded(now)
+}
+
+/// Whether a worse finding of another rule has taken this one's place.
+fn is_superseded(cluster: &ClusterSnapshot, finding: &Finding) -> bool {
+    finding.rule == Rule::Quota && cluster.has_alarm(&AlarmKind::Nospace)
 }
 
 fn creates_event(finding: &Finding) -> bool {

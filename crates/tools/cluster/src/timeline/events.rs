@@ -121,6 +121,13 @@ impl Events {
         self.push(Event { problem: Some(problem), ..event });
     }
 
+    /// Makes the open events of `old` end when `new` does.
+    pub fn continue_as(&mut self, old: &Problem, new: &Problem) {
+        for event in self.0.iter_mut().filter(|event| event.problem.as_ref() == Some(old)) {
+            event.problem = Some(new.clone());
+        }
+    }
+
     /// Ends `problem` with `event`. If it was a flap, only its most severe event is kept instead, with `how` it ended.
     pub fn end(&mut self, problem: &Problem, how: String, event: Event) {
         let is_open = |earlier: &Event| earlier.problem.as_ref() == Some(problem);

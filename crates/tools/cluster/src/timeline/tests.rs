@@ -98,6 +98,38 @@ fn escalation_is_an_event() {
     assert!(seen(&timeline).contains(&"learner n3 has used 98 % of its quota".into()));
 }
 
+/// The quota rule has one finding for each severity.
+#[test]
+fn a_finding_that_changes_its_severity_is_not_resolved() {
+    let filled = |mib: u64| {
+        let mut cluster = samples::healthy();
+        cluster.members[2].db_size = Value::Known(mib << 20);
+        cluster
+    };
+    let is_quota = |finding: &&Finding| finding.rule == Rule::Quota;
+    let quota_events = |timeline: &Timeline| {
+        let events = timeline.events().filter(|event| event.text.contains("of its quota"));
+        Vec::from_iter(events.map(|event| event.line().0))
+    };
+    let mut timeline = timeline_of([400, 1_750, 2_000, 1_750].map(filled).into());
+    assert_eq!(quota_events(&timeline), [EventSeverity::Warning, EventSeverity::Critical]);
+    assert_eq!(timeline.resolved().find(is_quota), None);
+    let finding = timeline.report().findings.iter().find(is_quota).unwrap();
+    assert_eq!(finding.since, Some(at(1)));
+
+    timeline.note(&ClusterSnapshot { at: at(4), ..filled(400) });
+    assert_eq!(quota_events(&timeline), [EventSeverity::Good]);
+}
+
+#[test]
+fn a_database_that_fills_up_is_not_resolved() {
+    let mut nearly_full = samples::healthy();
+    nearly_full.members[1].db_size = Value::Known(2_000 << 20);
+    let timeline = timeline_of(vec![samples::healthy(), nearly_full, samples::nospace()]);
+    assert!(seen(&timeline).contains(&"n2 has used 98 % of its quota".into()));
+    assert!(timeline.resolved().all(|finding| finding.rule != Rule::Quota));
+}
+
 /// Alarms and leader changes are each reported once, including the previous state.
 #[test]
 fn alarms_and_leaders() {
