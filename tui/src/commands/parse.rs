@@ -68,6 +68,9 @@ fn run_key_command(
         "del" if arguments == [b"--marked"] => return transfer::delete_marked(screen, world),
         "watch" => Location::Watch(arguments.join(&b' ')),
         "edit" if arguments.is_empty() && world.mode == Mode::Write && origin == Origin::Live => {
+            return Ok(edit_selected_key(screen, world));
+        }
+        "edit" if arguments == [b"--new"] && world.mode == Mode::Write => {
             return Ok(transfer::ask_for_key(screen, world));
         }
         "put" | "edit" | "del" => return change_key(name, arguments, line, world),
@@ -80,6 +83,15 @@ fn run_key_command(
         }
     };
     Ok(vec![Request::Go(location)])
+}
+
+/// Asks for a name instead, unless exactly one key is selected.
+fn edit_selected_key(screen: &dyn Screen, world: &mut World) -> Vec<Request> {
+    let selection = screen.chosen_keys(world).unwrap_or_default();
+    let Some(key) = selection.only().filter(|_| selection.prefixes.is_empty()) else {
+        return transfer::ask_for_key(screen, world);
+    };
+    KeyChangeDialog::ask(KeyChange::Edit { key: key.to_vec(), old_draft: OldDraft::Ask }, world)
 }
 
 fn past_is_read_only(world: &World) -> String {

@@ -78,7 +78,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("backup", "", "take a backup now", "y", Other),
     command("recover", "[FLAG...]", "recover from quorum loss", "typed", Other),
     command("put", "KEY VALUE", "write a key", "y", LiveKey),
-    command("edit", "KEY", "edit or create in $EDITOR", "y", LiveKey),
+    command("edit", "[KEY]", "edit or create in $EDITOR", "y", LiveKey),
     command("revoke", "LEASE", "revoke a lease and its keys", "typed", Other),
     command("del", "KEY [--prefix]", "delete a key or a prefix", "typed", LiveKey),
     command("copy", "[KEY] NEW [--prefix]", "copy keys or a prefix", "y", LiveKey),

@@ -139,6 +139,20 @@ fn edit_without_a_key_starts_with_the_selected_prefix() {
     holding("", 120, 40).press(":keys /registry/\n:edit\n").shows("edit /registry/configmaps/");
 }
 
+#[test]
+fn edit_without_a_key_takes_the_selected_key() {
+    for (keys, key) in [("4G", "compact_rev_key"), (":key /a\n", "/a")] {
+        let session = holding("old", 120, 40).press(keys);
+        edit(session, "", |_| "new".to_owned()).shows(&format!("Plan: write {key}"));
+    }
+}
+
+#[test]
+fn a_new_key_can_be_created_while_another_is_selected() {
+    let session = holding("old", 120, 40).press("4G:edit --new\n");
+    assert!(!session.effects.iter().any(|effect| matches!(effect, Effect::Edit(_))));
+}
+
 fn key(session: Session, code: KeyCode) -> Session {
     session.on_reply(Message::Key(code.into()))
 }

@@ -30,7 +30,7 @@ impl Keys {
         // An editor has no plan to show first, so it does not open in read-only mode.
         let why_not = (world.mode == Mode::ReadOnly).then(|| "needs :write".to_owned());
         let edit = |text: &str, line: &str| change(text, "y", line).unless(why_not.clone());
-        let create = edit("create a key", "edit");
+        let create = edit("create a key", "edit --new");
         let selection = match self.chosen_keys(world) {
             Ok(selection) => selection,
             Err(reason) if self.list.has_marks() => {
