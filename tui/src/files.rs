@@ -2,21 +2,46 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use quorate_files::{OwnerOnly, create_private, private_temp_dir};
+use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 
 use crate::style::printable;
+use crate::system::sudo_user;
 
 /// Writes a new file and returns a status message. Never overwrites an existing file.
 pub fn write_new(path: &Path, content: &[u8]) -> String {
     let shown = path.display();
     let opened = OpenOptions::new().write(true).create_new(true).owner_only().open(path);
     match opened.and_then(|mut file| file.write_all(content)) {
-        Ok(()) => format!("saved {shown}"),
+        Ok(()) => {
+            give_to_sudo_user(path);
+            format!("saved {shown}")
+        }
         Err(error) => format!("cannot write {shown}: {error}"),
     }
+}
+
+/// Gives a new owner-only file to the user who ran `sudo`, who could not read it otherwise.
+pub fn give_to_sudo_user(path: &Path) {
+    if let Some(owner) = sudo_user() {
+        // Some file systems reject a change of owner. The file is still saved, and root can read it.
+        let _ = set_owner(path, owner);
+    }
+}
+
+/// Leaves links alone: whoever can write to the directory could have replaced the file with a link to one of root's.
+fn set_owner(path: &Path, (user, group): (u32, u32)) -> io::Result<()> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    let metadata = file.metadata()?;
+    if !metadata.is_file() || metadata.nlink() != 1 {
+        return Err(io::Error::other("the file was replaced"));
+    }
+    fchown(&file, Some(user), Some(group))
 }
 
 /// A temporary file for the editor, in memory if possible. It is deleted on drop.
@@ -60,6 +85,26 @@ pub fn last_line(path: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_changes_its_owner_but_a_link_does_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("export");
+        std::fs::write(&path, "keys").unwrap();
+        let owner_of = |path: &Path| path.metadata().map(|it| (it.uid(), it.gid())).unwrap();
+        // Only root can give a file away.
+        let owner =
+            if rustix::process::geteuid().is_root() { (1000, 1000) } else { owner_of(&path) };
+        set_owner(&path, owner).unwrap();
+        assert_eq!(owner_of(&path), owner);
+
+        let symbolic = dir.path().join("symbolic");
+        std::os::unix::fs::symlink(&path, &symbolic).unwrap();
+        assert!(set_owner(&symbolic, owner).is_err());
+        let hard = dir.path().join("hard");
+        std::fs::hard_link(&path, &hard).unwrap();
+        assert!(set_owner(&hard, owner).is_err());
+    }
 
     /// The last line is used, with escape sequences neutralised.
     #[test]

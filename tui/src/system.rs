@@ -24,6 +24,12 @@ pub fn needs_sudo() -> bool {
     !rustix::process::geteuid().is_root()
 }
 
+/// The user and group IDs of the account that has become root with `sudo`.
+pub fn sudo_user() -> Option<(u32, u32)> {
+    let id = |name: &str| std::env::var(name).ok()?.parse::<u32>().ok();
+    id("SUDO_UID").zip(id("SUDO_GID")).filter(|_| rustix::process::geteuid().is_root())
+}
+
 pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }

@@ -4,6 +4,7 @@ use quorate_keyspace::json::{self, Verdict};
 use quorate_keyspace::{Error, Progress, View};
 
 use crate::app::Settings;
+use crate::files::give_to_sudo_user;
 use crate::past::Export;
 use crate::style::printable;
 
@@ -25,7 +26,13 @@ pub async fn run(export: &Export, view: &View, progress: &Progress) -> Result<St
     };
     let selection = export.selection.to_selection();
     match json::export(view, &selection, &export.path, judge, progress).await {
-        Ok(exported) => Ok(export.describe(exported)),
+        Ok(exported) => {
+            // No file is written if no key matches.
+            if exported.written + exported.skipped > 0 {
+                give_to_sudo_user(&export.path);
+            }
+            Ok(export.describe(exported))
+        }
         Err(Error::Hidden(key)) => Err(format!(
             "nothing was exported, because the value of {} is hidden. Repeat `{}` with --reveal to write such values unencrypted, or with --skip-secrets.",
             printable(&key),
