@@ -78,6 +78,9 @@ pub struct Args {
     /// The members' --election-timeout in milliseconds, used as a latency threshold [default: this host's, or 1000]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
     election_timeout: Option<u64>,
+    /// Another host's `doctor` waits for the result, within a time limit.
+    #[arg(skip)]
+    is_for_other_host: bool,
 }
 
 /// Returns the verdict's exit code.
@@ -90,7 +93,8 @@ pub async fn run(args: &Args, context: &Context) -> Result<u8> {
 
 /// The other side of `--ssh`.
 pub async fn view(request: Request, context: &Context) -> Reply {
-    let args = Args { skip_hashes: !request.compares_data, ..Args::default() };
+    let args =
+        Args { skip_hashes: !request.compares_data, is_for_other_host: true, ..Args::default() };
     let mut login = ConnectionFlags::default();
     login.etcdctl.user = Some(Secret(request.user));
     login.etcdctl.password = Some(Secret(request.password));
@@ -227,6 +231,7 @@ async fn compare_data(
         snapshots: &collector.snapshots(),
         thresholds,
         is_forced: args.force_hashes,
+        may_take_long: !args.is_for_other_host,
         limit: args.hash_timeout.unwrap_or(HASH_TIMEOUT),
         state_dir: state_dir.as_deref(),
     };

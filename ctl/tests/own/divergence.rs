@@ -112,7 +112,7 @@ async fn an_addition_says_that_the_voters_were_not_compared() {
     assert!(is_warned(&plan["checks"]) && plan["blocked"] == false, "{plan:#}");
     assert_eq!(scans(&lab).await, 0);
     lab.cluster.members[2].kill();
-    doctor_until(&[&endpoint], |report| {
+    doctor_until(&[&endpoint, "--skip-hashes"], |report| {
         entry(report, "findings", "member-up").is_some_and(is_warned)
     });
 }

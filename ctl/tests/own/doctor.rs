@@ -282,8 +282,8 @@ async fn measure(lab: &Lab, flags: &'static [&str]) -> (Value, Duration, Duratio
     (report, took, one)
 }
 
-/// By default, `doctor` compares the data within 10 s, and no member's writes pause for a second.
-async fn assert_quick_and_harmless(lab: &Lab) {
+/// By default, `doctor` compares the data, within 10 s unless it has to read the keys, and no member's writes pause for a second.
+async fn assert_quick_and_harmless(lab: &Lab, is_etcd: bool) {
     let endpoints = lab.all_endpoints();
     // Writing back the loaded data would delay the members' fsyncs, with or without `doctor`.
     assert!(Command::new("sync").status().unwrap().success());
@@ -291,9 +291,13 @@ async fn assert_quick_and_harmless(lab: &Lab) {
     measure(lab, &["--skip-hashes"]).await;
     for _ in 0..3 {
         let (report, took, pause) = measure(lab, &[]).await;
-        // The probes keep writing and nothing compacts, so stored hashes soon cover too little for a pass.
         assert_eq!(report["audit"]["data"]["result"]["hashes"].as_array().unwrap().len(), 3);
-        assert!(took < Duration::from_secs(10) && pause < Duration::from_secs(1));
+        assert!(pause < Duration::from_secs(1));
+        // The probes keep writing and nothing compacts, so stored hashes soon cover too little.
+        if is_etcd && report["audit"]["data"]["result"]["stored_at"].is_null() {
+            return;
+        }
+        assert!(took < Duration::from_secs(10));
     }
 }
 
@@ -302,7 +306,7 @@ async fn assert_quick_and_harmless(lab: &Lab) {
 async fn benchmark_on_one_gib_of_etcd() {
     let (lab, client) = filled(&reference(Version::V3_7_4, "etcd"), 1 << 30).await;
     compact_twice(&client).await;
-    assert_quick_and_harmless(&lab).await;
+    assert_quick_and_harmless(&lab, true).await;
     assert_eq!(scans(&lab).await, 0);
     let (report, ..) = measure(&lab, &["--force-hashes", "--hash-timeout=1m"]).await;
     assert!(entry(&report, "passed", "consistency").is_some());
@@ -313,7 +317,7 @@ async fn benchmark_on_one_gib_of_etcd() {
 #[ignore = "long"]
 async fn benchmark_on_one_gib_of_quorate() {
     let (lab, _) = filled(programs::server(), 1 << 30).await;
-    assert_quick_and_harmless(&lab).await;
+    assert_quick_and_harmless(&lab, false).await;
 }
 
 #[test]

@@ -264,3 +264,22 @@ fn etcd_3_5_in_a_container_with_a_script() {
         ["node1 is stopped, and has not failed", "the client certificate of k3s has expired"];
     assert_shows(&printed(host, "quorate doctor"), &parts);
 }
+
+/// Its output goes nowhere, so no log names a cause. Its endpoint fails only when the probe times out.
+#[test]
+#[ignore = "long"]
+fn a_second_server_that_was_never_added_is_reported() {
+    let lab = lab(Layout::PlainUnit, reference(V3_7_4, "etcd"), 1);
+    let host = &lab.hosts[0];
+    host.run(&format!(
+        "setsid etcd --name b2 --data-dir /var/lib/b2 --listen-client-urls http://localhost:4002 \
+           --advertise-client-urls http://localhost:4002 --listen-peer-urls http://localhost:7002 \
+           --initial-advertise-peer-urls http://localhost:7002 \
+           --initial-cluster node1={},b2=http://localhost:7002 >/dev/null 2>&1 </dev/null &
+         until ss -ltn | grep -q :4002; do sleep 0.1; done",
+        host.peer_url()
+    ))
+    .unwrap();
+    let parts = ["b2 is running but cannot join", "does not list it", "member add b2", "exit 1"];
+    assert_shows(&printed(host, "quorate doctor"), &parts);
+}

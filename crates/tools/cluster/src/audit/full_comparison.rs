@@ -11,8 +11,8 @@ use super::hashes::{differs, responding_voters};
 use super::method::{is_small, strain};
 use super::saved::{hashes_file, load, save};
 use super::schedule::supersedes;
-use super::{Comparison, Dated, Method, paced_reads};
-use crate::findings::Thresholds;
+use super::{Comparison, Dated, Gap, Method, paced_reads};
+use crate::findings::{Severity, Thresholds, evaluate};
 use quorate_observe::ClusterSnapshot;
 
 pub struct FullComparison<'a> {
@@ -21,6 +21,8 @@ pub struct FullComparison<'a> {
     pub thresholds: &'a Thresholds,
     /// Whether the members scan their data even if that pauses them.
     pub is_forced: bool,
+    /// Whether the caller can wait for the keys to be read.
+    pub may_take_long: bool,
     /// For one member's scan.
     pub limit: Duration,
     /// Monitoring finds the result for a large database there.
@@ -35,7 +37,8 @@ impl FullComparison<'_> {
         };
         let earlier = load::<Comparison>(&file).await.map(|last| last.result);
         let found = self.compare(cluster, earlier.as_ref()).await;
-        if earlier.is_none_or(|earlier| supersedes(&found, &earlier, cluster)) {
+        let is_newer = earlier.is_none_or(|earlier| supersedes(&found, &earlier, cluster));
+        if is_newer && !found.hashes.is_empty() {
             // Without the file, monitoring reports the data as not checked.
             drop(save(&file, &Dated { at: cluster.at, result: found.clone() }).await);
         }
@@ -55,14 +58,24 @@ impl FullComparison<'_> {
         // Equal stored hashes do not disprove an earlier mismatch.
         let is_conclusive = found.gaps.is_empty()
             && earlier.is_none_or(|earlier| supersedes(&found, earlier, cluster));
-        if is_conclusive || method == Ok(Method::Scan) || responding_voters(cluster).count() < 2 {
+        let can_read = self.may_take_long && responding_voters(cluster).count() > 1;
+        if is_conclusive || method == Ok(Method::Scan) || !can_read {
             return found;
         }
-        if let Some(gap) = strain(cluster, self.thresholds) {
+        if let Some(gap) = strain(cluster, self.thresholds).or_else(|| self.emergency(cluster)) {
             return Comparison { gaps: vec![gap], ..found };
         }
         let latest = self.snapshots.borrow().clone();
         let read = paced_reads::compare(self.client, &latest).await;
         if differs(&found) && !read.gaps.is_empty() { found } else { read }
+    }
+
+    /// The operator must not wait minutes for the report of an outage.
+    fn emergency(&self, cluster: &ClusterSnapshot) -> Option<Gap> {
+        let findings = evaluate(cluster, self.thresholds).findings;
+        findings.iter().any(|finding| finding.severity == Severity::Critical).then(|| {
+            let reason = "the keys were not compared, because that would delay this report";
+            Gap::new(reason, "Fix the critical finding, and check again.")
+        })
     }
 }

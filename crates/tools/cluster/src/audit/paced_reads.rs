@@ -14,7 +14,7 @@ use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 /// The members are read concurrently, so that a compaction is less likely to come in between.
 pub(super) async fn compare(client: &Client, cluster: &ClusterSnapshot) -> Comparison {
     let revision = applied_by_all(cluster);
-    let mut shown = Some(Progress::labelled("comparing the members' keys"));
+    let mut shown = Some(Progress::labelled("comparing keys (--skip-hashes omits this)"));
     let reads = responding_voters(cluster)
         .map(|voter| read(client, cluster, voter, revision, shown.take().unwrap_or_default()));
     let mut comparison = Comparison::default();

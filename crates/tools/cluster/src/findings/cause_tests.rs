@@ -31,8 +31,9 @@ fn commits_without_a_majority_lead_to_no_change_of_the_members() {
     cluster.members.push(ghost);
     let report = evaluate(&cluster, &Thresholds::default());
     let problems = Vec::from_iter(report.findings.iter().filter(|it| it.severity < Severity::Info));
-    assert!(problems.len() == 1 && problems[0].title.contains("contradicts"), "{problems:#?}");
-    assert!(problems[0].remedies.is_empty());
+    assert!(problems[0].title.contains("contradicts"), "{problems:#?}");
+    assert!(problems.iter().all(|finding| finding.remedies.is_empty()), "{problems:#?}");
+    assert_eq!(report.folded_under(problems[0]).count(), 2);
     let removal = Operation::Remove { member: MemberId(7) };
     assert!(advised_step(&cluster, &removal).is_err());
     cluster.members.push(MemberSnapshot { id: MemberId(8), ..cluster.members[1].clone() });

@@ -3,15 +3,14 @@
 //! A snapshot that etcd 3.4 has restored keeps the old members in its database, and etcd 3.6 lists them although Raft does
 //! not have them. Removing such a member crashes every real one.
 
-use super::{Finding, Report, Rule, Severity};
+use super::{Finding, Report, Rule, Severity, Topic};
 use quorate_observe::{ClusterSnapshot, Reach};
 
-/// These rules advise starting, adding or removing a member.
-const MEMBERSHIP_RULES: [Rule; 4] =
-    [Rule::Quorum, Rule::MemberUp, Rule::MemberStarted, Rule::Learner];
+/// These rules advise adding, removing or replacing a member.
+const MEMBERSHIP_RULES: [Rule; 3] = [Rule::MemberUp, Rule::MemberStarted, Rule::Learner];
 
-/// Replaces the findings about the membership with one about the contradiction.
-pub(super) fn replace_findings(report: &mut Report, cluster: &ClusterSnapshot) {
+/// Reports the contradiction in place of the quorum. The findings about members stay for their alerts, without their steps.
+pub(super) fn withhold_advice(report: &mut Report, cluster: &ClusterSnapshot) {
     if !cluster.commits_without_majority() {
         return;
     }
@@ -30,10 +29,15 @@ pub(super) fn replace_findings(report: &mut Report, cluster: &ClusterSnapshot) {
             super::names(down)
         ))
         .advice(
-            "Do not add, remove or start a member. Either those voters run, and only this host cannot reach them, or the \
+            "Do not add, remove or replace a member. Either those voters run, and only this host cannot reach them, or the \
              list has members that the cluster does not count. That follows a restore by an older release, and removing \
              one of them crashes the cluster. Check on their hosts whether they run, and take a backup.",
         );
-    report.findings.retain(|finding| !MEMBERSHIP_RULES.contains(&finding.rule));
-    report.findings.push(finding);
+    report.findings.retain(|finding| finding.rule != Rule::Quorum);
+    for other in report.findings.iter_mut().filter(|it| MEMBERSHIP_RULES.contains(&it.rule)) {
+        other.advice =
+            format!("Do not remove or replace it: {title}. Check on its host whether it runs.");
+        other.remedies.clear();
+    }
+    report.findings.push(Finding { topic: Some(Topic::Contradiction), ..finding });
 }

@@ -37,6 +37,8 @@ pub enum Topic {
     Stranger,
     /// A host shows why its server is in another cluster than expected.
     Separation,
+    /// Writes commit although no majority seems to be alive.
+    Contradiction,
 }
 
 /// A finding's position in the chain from a root cause to an outage.
@@ -78,6 +80,7 @@ impl Finding {
             return None;
         }
         match self.role() {
+            _ if self.topic == Some(Topic::Contradiction) => Some(Depth::InCluster),
             Role::HostFault if self.nature == Nature::Cause => Some(Depth::OnHost),
             Role::Certificate if self.nature == Nature::Cause => Some(Depth::InCluster),
             Role::Split if self.severity == Severity::Critical => Some(Depth::InCluster),
@@ -110,6 +113,7 @@ impl Finding {
         let is_its_cause = self.nature == Nature::Cause && is_same_member;
         let is_symptom = other.nature == Nature::Symptom;
         match (other.rule, other.role()) {
+            (_, Role::MemberOut) if self.topic == Some(Topic::Contradiction) => is_same_member,
             (Rule::Alarm, _) => {
                 self.topic == Some(Topic::FullDatabase) && other.topic == self.topic
             }

@@ -375,7 +375,7 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     report.findings = report.findings.into_iter().map(|it| it.with_a_next_step(snapshot)).collect();
     other_hosts::add(&mut report, snapshot, thresholds);
     report.findings.extend(backup::hosts_without_agent(snapshot));
-    contradiction::replace_findings(&mut report, snapshot);
+    contradiction::withhold_advice(&mut report, snapshot);
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
     report.state = ClusterState::of(snapshot, report.reachability.quorum, has_warnings);
     report.fold(snapshot);

@@ -74,7 +74,7 @@ fn unreachable_from_here_is_not_quorum_lost() {
         }
         s.quorum = Value::Known(Quorum { voters: 3, up: 1 });
     });
-    assert_eq!(found, ["warning quorum"]);
+    assert_eq!(found, ["warning quorum", "warning member-up", "warning member-up"]);
 }
 
 /// Cluster sizes that tolerate fewer failures than one might expect.

@@ -28,6 +28,7 @@ pub(super) struct PageSize {
 }
 
 impl PageSize {
+    pub const TINY: Self = Self { keys: 300, bytes: 40 << 10 };
     /// Takes a member about a millisecond.
     pub const SMALL: Self = Self { keys: 300, bytes: 256 << 10 };
     /// As many keys as a page of `kubectl`.

@@ -12,6 +12,7 @@ use quorate_proto::mvccpb::KeyValue;
 use tokio::time::Instant;
 
 use super::pager::{PageSize, Pager};
+use super::view::Purpose;
 use super::{LiveView, Seeker};
 use crate::selection::{KeyRange, successor};
 use crate::{Error, Namespace, Result, Selection};
@@ -141,9 +142,12 @@ impl Scan {
     }
 
     async fn page_size(&mut self, pager: &Pager) -> PageSize {
+        // Across a slow network, the member is idle for most of each request anyway.
+        let is_near = self.round_trip < Duration::from_millis(5);
+        if self.view.purpose == Purpose::Audit {
+            return if is_near { PageSize::TINY } else { PageSize::USUAL };
+        }
         if self.should_yield() {
-            // Across a slow network, the member is idle for most of each request anyway.
-            let is_near = self.round_trip < Duration::from_millis(5);
             return if is_near { PageSize::SMALL } else { PageSize::USUAL };
         }
         let is_long = pager.remaining() > Some(PageSize::LARGE.keys);
@@ -180,7 +184,7 @@ impl Scan {
     /// compacted before a slow cluster has returned a page.
     async fn send(&mut self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
         match self.send_once(request.clone()).await {
-            Err(Error::Compacted(_)) if self.view.is_best_effort => {
+            Err(Error::Compacted(_)) if self.view.purpose == Purpose::BestEffort => {
                 self.view.revision = LATEST;
                 self.send_once(pb::RangeRequest { revision: LATEST, ..request }).await
             }

@@ -14,6 +14,16 @@ use crate::selection::KeyRange;
 use crate::stash::Stash;
 use crate::{Entry, Error, Progress, Result, Selection, Unit};
 
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    /// Reads need a quorum.
+    Exact,
+    /// A scan whose revision is compacted continues at the current one.
+    BestEffort,
+    /// Of one member's data. Its pages are too small for monitoring to report them as large reads.
+    Audit,
+}
+
 /// The keys of a live cluster at one revision. Dropping the future of a scan cancels it.
 #[derive(Clone)]
 pub struct LiveView {
@@ -23,7 +33,7 @@ pub struct LiveView {
     pub(crate) header: pb::ResponseHeader,
     pub(super) rate: u64,
     pub(super) pacer: Pacer,
-    pub(super) is_best_effort: bool,
+    pub(super) purpose: Purpose,
     /// Its scans do not yield to other clients.
     pub(super) is_urgent: bool,
     is_keys_only: bool,
@@ -32,13 +42,13 @@ pub struct LiveView {
 impl LiveView {
     /// Pins the cluster's current revision. The user needs read access only to `selection`.
     pub async fn pin(client: &Client, selection: &Selection) -> Result<Self> {
-        Self::open(client, selection, false).await
+        Self::open(client, selection, Purpose::Exact).await
     }
 
     /// Like [`LiveView::pin`], for statistics. Reads need no quorum, and a scan whose revision is compacted continues
     /// at the current one.
     pub async fn best_effort(client: &Client, selection: &Selection) -> Result<Self> {
-        Self::open(client, selection, true).await
+        Self::open(client, selection, Purpose::BestEffort).await
     }
 
     /// Lists the keys under `prefix`, without needing a quorum. `visit` gets each page in order, and the number of keys in
@@ -58,25 +68,23 @@ impl LiveView {
     /// A checksum of all keys at `revision`, with their values and metadata. It needs no quorum.
     pub async fn checksum(client: &Client, revision: i64, progress: &Progress) -> Result<u32> {
         let all = Selection::Prefix(Bytes::new());
-        let view = Self { revision, ..Self::best_effort(client, &all).await? };
+        let view = Self { revision, ..Self::open(client, &all, Purpose::Audit).await? };
         let mut checksum = 0;
         let add = |kv: &KeyValue| {
             checksum = crc32c::crc32c_append(checksum, &kv.encode_length_delimited_to_vec());
         };
-        if view.scan(&all, progress, add).await? != revision {
-            return Err(Error::Compacted(revision));
-        }
+        view.scan(&all, progress, add).await?;
         Ok(checksum)
     }
 
-    async fn open(client: &Client, selection: &Selection, is_best_effort: bool) -> Result<Self> {
+    async fn open(client: &Client, selection: &Selection, purpose: Purpose) -> Result<Self> {
         let mut view = Self {
             client: client.clone(),
             revision: 0,
             header: pb::ResponseHeader::default(),
             rate: 0,
             pacer: Pacer::default(),
-            is_best_effort,
+            purpose,
             is_urgent: false,
             is_keys_only: false,
         };
@@ -91,7 +99,7 @@ impl LiveView {
             // from Status.
             return Ok(self.client.maintenance().status().await?.header.unwrap_or_default());
         };
-        let serializable = self.is_best_effort;
+        let serializable = self.purpose != Purpose::Exact;
         let request =
             pb::RangeRequest { key, count_only: true, serializable, ..Default::default() };
         Ok(self.client.kv().range(request).await?.header.unwrap_or_default())
@@ -212,7 +220,7 @@ impl LiveView {
             key: range.start.clone(),
             range_end: range.end.clone().unwrap_or_else(from_key_end),
             revision: self.revision,
-            serializable: self.is_best_effort,
+            serializable: self.purpose != Purpose::Exact,
             keys_only: self.is_keys_only,
             ..Default::default()
         }

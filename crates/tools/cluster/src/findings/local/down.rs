@@ -1,7 +1,7 @@
 //! Findings about a member on this host that does not serve. The cause comes first.
 
 use jiff::SignedDuration;
-use quorate_advice::{Data, Others, Step, Supervisor, Title, choose};
+use quorate_advice::{Data, Flag, Others, Step, Supervisor, Title, choose};
 use quorate_host::examination::{
     Examined, Fault, NO_PEERS, NOT_ACCEPTED, Next, Quote, START_TIMEOUT, State,
 };
@@ -10,7 +10,8 @@ use super::fix::{about, advise, follow, lesser, or_rejoin, peer_endpoint};
 use super::peers;
 use crate::findings::recovery::if_gone_for_good;
 use crate::findings::step::{self, has_peers};
-use crate::findings::{Finding, Nature, Severity};
+use crate::findings::{Finding, Nature, Remedy, Severity};
+use crate::plan::Etcdctl;
 use quorate_advice::text::ago;
 use quorate_observe::{ClusterSnapshot, HostMember, MemberState, Reach};
 
@@ -104,12 +105,31 @@ fn first(
             choose(Data::Absent, Others::None),
         ));
     }
+    if fault.id == UNLISTED && found.has_served {
+        return Some(finding.advice("It has served before, so keep its data. Read its log, and check the other members of its own cluster."));
+    }
     if fault.id == UNLISTED {
-        let rejoin = step::rejoin(cluster, Some(local), peer_endpoint(cluster, local));
-        let title = Title::when("it should be a member of this one", "add it");
-        return Some(finding.advice(&fault.fix).steps(cluster, title, [rejoin]));
+        return Some(finding.advice(&fault.fix).remedy(admission(cluster, local)));
     }
     Some(with_alternatives(cluster, local, advise(cluster, local, finding, &fault), &fault))
+}
+
+fn admission(cluster: &ClusterSnapshot, local: &HostMember) -> Remedy {
+    const WHEN: &str = "it should be a member of this one";
+    let found = &local.examined;
+    if found.supervisor != Supervisor::None {
+        let rejoin = step::rejoin(cluster, Some(local), peer_endpoint(cluster, local));
+        return Remedy::of(cluster, Title::when(WHEN, "add it"), [rejoin]);
+    }
+    // `rejoin` cannot start a server that was started by hand.
+    let how = format!(
+        "stop it, move {} aside, and start it as this command says",
+        found.data_dir.display()
+    );
+    let urls = found.peer_urls.join(",");
+    let flags = [Flag::PeerUrls.as_ref(), &urls, Flag::Learner.as_ref(), Flag::Guarded.as_ref()];
+    let add = Etcdctl::of(cluster).step(&[&["member", "add", &found.name][..], &flags].concat());
+    Remedy::of(cluster, Title::when(WHEN, how), [add])
 }
 
 /// What to do if the fault's own fix does not help.
