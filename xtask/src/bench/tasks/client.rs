@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use prost::Message;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -114,7 +114,12 @@ impl Client {
         let key = prefix.to_owned().into();
         let range_end = end_of(prefix).into();
         let request = pb::DeleteRangeRequest { key, range_end, ..Default::default() };
-        Ok(self.runtime.block_on(self.kv().delete_range(request)).map(drop)?)
+        let response = self.runtime.block_on(self.kv().delete_range(request));
+        // With a million keys, etcd may answer "request timed out", and finish the deletion afterwards.
+        testbed::wait_for("the deletion", || {
+            ensure!(self.count(prefix)? == 0, "keys are left after {response:?}");
+            Ok(())
+        })
     }
 
     /// Discards the whole history.
