@@ -52,7 +52,7 @@ pub fn is_isolated() -> bool {
 pub fn without_network(program: &Path) -> Command {
     let mut command = Command::new(if *CAN_ISOLATE { Path::new("unshare") } else { program });
     if *CAN_ISOLATE {
-        // Some tests run cargo. The build has already downloaded all crates.
+        // Some tests run cargo. All crates are downloaded before the build.
         command.args(NETWORK).arg(program).env("CARGO_NET_OFFLINE", "true");
     }
     command
