@@ -20,6 +20,8 @@ struct Browser {
     queries: Vec<Query>,
     /// How long the cluster takes to answer.
     delay: Duration,
+    /// How many keys a folder's first key stands for.
+    weight: u64,
 }
 
 impl Browser {
@@ -30,6 +32,7 @@ impl Browser {
             revision: 1,
             queries: Vec::new(),
             delay: Duration::ZERO,
+            weight: 1,
         };
         for (key, value) in pairs {
             browser.put(key, value, 0);
@@ -115,7 +118,7 @@ impl Browser {
                 (Some(branch), Some(Entry::Folder { prefix, n_keys })) if *prefix == branch => {
                     *n_keys += 1
                 }
-                (Some(prefix), _) => entries.push(Entry::Folder { prefix, n_keys: 1 }),
+                (Some(prefix), _) => entries.push(Entry::Folder { prefix, n_keys: self.weight }),
                 (None, _) => entries.push(Entry::Key(KeyRow {
                     key: pair.key.clone(),
                     version: pair.version,
@@ -235,6 +238,18 @@ fn a_slow_listing_is_repeated_less_often() {
     let mut browser = Browser::new(80, 24, &[("a", "1")]);
     browser.press("4").delay = Duration::from_millis(500);
     assert_eq!(browser.n_queries_under_writes(30), 3);
+}
+
+#[test]
+fn many_keys_are_counted_less_often_or_only_on_request() {
+    for (weight, n_passes) in [(100_000, 3), (1_000_000, 0)] {
+        let mut browser = Browser::new(80, 24, &[("/a/1", ""), ("b", "")]);
+        browser.weight = weight;
+        browser.press("4");
+        assert_eq!(browser.n_queries_under_writes(30), n_passes);
+        browser.queries.clear();
+        assert!(!browser.press("r").queries.is_empty());
+    }
 }
 
 fn with_a_lock(width: u16, height: u16) -> Browser {

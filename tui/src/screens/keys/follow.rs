@@ -20,6 +20,10 @@ const IDLE_AFTER: Duration = Duration::from_mins(5);
 /// etcd counts every key under a folder, so the pause after a pass is this many times as long as the pass.
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// Writes wait while etcd counts, for about 0.2 µs per key. This pause keeps that well below 1% of the time.
+const PAUSE_PER_KEY: Duration = Duration::from_micros(100);
+/// One count of more keys delays writes too long, so only the operator repeats it.
+const KEYS_MAX: u32 = 200_000;
 
 /// The revision of each member. Any of them may serve a read, and one that lags changes later than the others.
 type Revisions = Vec<Option<i64>>;
@@ -97,8 +101,11 @@ impl Keys {
             self.read_at = Some(world.now);
             return None;
         }
-        let is_pausing = self.follow.pause.is_some_and(|(at, pause)| world.age(Some(at)) < pause);
-        if is_pausing {
+        let n_keys = u32::try_from(self.root.count().unwrap_or(0)).unwrap_or(u32::MAX);
+        let is_pausing = |(at, pause): (Timestamp, Duration)| {
+            world.age(Some(at)) < pause.max(PAUSE_PER_KEY * n_keys)
+        };
+        if n_keys > KEYS_MAX || self.follow.pause.is_some_and(is_pausing) {
             return None;
         }
         let unread = target.1.iter().cloned().collect();
