@@ -64,8 +64,7 @@ impl Binary {
     /// Builds the whole workspace, and returns its test binaries.
     pub fn build_all() -> Result<Vec<Self>> {
         // Tests run without a network, and the one for the licences needs the crates of other platforms too.
-        let fetched = repo::cargo().args(["fetch", "--locked"]).stdin(Stdio::null()).status()?;
-        anyhow::ensure!(fetched.success(), "the crates cannot be downloaded (see above)");
+        repo::run(repo::cargo().args(["fetch", "--locked"]))?;
         let mut cargo = repo::cargo();
         cargo.args(["test", "--workspace", "--locked", "--no-run", "--lib", "--bins", "--test=*"]);
         cargo.arg("--message-format=json-render-diagnostics");
