@@ -57,7 +57,7 @@ pub struct Args {
     /// Also write a support archive (.tar.gz) to this new file. It contains no keys, values or secrets
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
-    /// Check an upgrade to 3.5, 3.6, 3.7 or quorate, and print what to do first. Run it on each member's host
+    /// Check an upgrade to 3.5, 3.6, 3.7, 3.8 or quorate, and print what to do first. Run it on each member's host
     #[arg(long, value_name = "RELEASE", value_parser = upgrade::Target::parse, conflicts_with = "bundle")]
     upgrade_to: Option<upgrade::Target>,
     /// The backup agent's status file or metrics URL [default: the agent on this host]

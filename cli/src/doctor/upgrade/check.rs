@@ -91,7 +91,7 @@ impl<'a> Check<'a> {
     /// The rules that need a member's files.
     fn host_rules(&self) -> &'static [Rule] {
         match self.target {
-            Target::V3_5 | Target::V3_7 => &[Rule::UpgradeFlags],
+            Target::V3_5 | Target::V3_7 | Target::V3_8 => &[Rule::UpgradeFlags],
             Target::V3_6 => &[Rule::UpgradeFlags, Rule::UpgradeV2, Rule::UpgradeMembers],
             Target::Quorate => {
                 &[Rule::UpgradeFlags, Rule::UpgradeV2, Rule::UpgradeMigration, Rule::UpgradeTls]
@@ -148,7 +148,7 @@ impl<'a> Check<'a> {
                     }
                 }
             }
-            Target::V3_5 | Target::V3_7 => {}
+            Target::V3_5 | Target::V3_7 | Target::V3_8 => {}
             Target::V3_6 => {
                 let members = cluster::check_member_lists(self.cluster, &self.locals);
                 self.add(Rule::UpgradeMembers, "the databases list the current members", members);

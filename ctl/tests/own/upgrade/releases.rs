@@ -74,7 +74,7 @@ fn old_patch_releases_and_downgrades_are_refused() {
     assert_contains(site.check("3.5").expect(2, &["version"]).last("title"), "downgrade");
     site.members[0].fails_on(&etcd(V3_5_37), "invalid downgrade");
 
-    site.run_doctor(&["--upgrade-to", "3.6.18"]).assert_exit(3, "3.5, 3.6, 3.7 or quorate");
+    site.run_doctor(&["--upgrade-to", "3.6.18"]).assert_exit(3, "3.5, 3.6, 3.7, 3.8 or quorate");
 }
 
 #[test]

@@ -17,6 +17,8 @@ pub enum Target {
     V3_6,
     #[serde(rename = "3.7")]
     V3_7,
+    #[serde(rename = "3.8")]
+    V3_8,
     #[serde(rename = "quorate")]
     Quorate,
 }
@@ -36,8 +38,9 @@ impl Target {
             "3.5" => Ok(Self::V3_5),
             "3.6" => Ok(Self::V3_6),
             "3.7" => Ok(Self::V3_7),
+            "3.8" => Ok(Self::V3_8),
             "quorate" => Ok(Self::Quorate),
-            _ => Err("expected 3.5, 3.6, 3.7 or quorate"),
+            _ => Err("expected 3.5, 3.6, 3.7, 3.8 or quorate"),
         }
     }
 
@@ -47,6 +50,7 @@ impl Target {
             Self::V3_5 => 5,
             Self::V3_6 => 6,
             Self::V3_7 | Self::Quorate => 7,
+            Self::V3_8 => 8,
         }
     }
 
@@ -120,7 +124,7 @@ enum Change<'a> {
 
 /// How a setting must change for `target`. `None` if this rule needs no edit.
 fn required_change(target: Target, setting: &Setting) -> Option<Change<'_>> {
-    use Target::{Quorate, V3_5, V3_6, V3_7};
+    use Target::{Quorate, V3_5, V3_6, V3_7, V3_8};
     let is_flag_or_var = matches!(setting.form, Form::Flag | Form::Variable);
     let value = |value: &str| Change::NewValue(value.to_owned());
     Some(match (target, setting.name.as_str(), setting.value.as_str()) {
@@ -149,6 +153,7 @@ fn required_change(target: Target, setting: &Setting) -> Option<Change<'_>> {
                 None => Change::Renamed(RENAMED_IN_3_7.into_iter().find(|new| *new == name)?),
             }
         }
+        (V3_8, "max-snapshots" | "v2-deprecation", _) => Change::Removed,
         (Quorate, "auth-token", token) if token.starts_with("jwt,") => {
             let is_known = |option: &&str| {
                 option.split_once('=').is_none_or(|(name, _)| JWT_OPTIONS.contains(&name))
@@ -222,7 +227,7 @@ pub(crate) fn edits_for_rejected(
 ) -> Option<String> {
     let releases: &[Target] = match installation.server {
         Server::Quorate => &[Target::Quorate],
-        Server::Etcd | Server::Unknown => &[Target::V3_5, Target::V3_6, Target::V3_7],
+        Server::Etcd | Server::Unknown => &[Target::V3_5, Target::V3_6, Target::V3_7, Target::V3_8],
     };
     let mut reviews = releases.iter().map(|target| review(*target, installation, settings));
     let found = reviews.find(|review| review.rejected.contains(&flag.spelling()))?;
