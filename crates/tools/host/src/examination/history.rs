@@ -7,6 +7,7 @@ use crate::installation::{
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::Repair;
 use quorate_advice::text::{ago, short_duration};
+use std::path::Path;
 
 use crate::examination::fault::{Fault, Weight};
 use crate::examination::log::Log;
@@ -112,7 +113,9 @@ pub(crate) fn signalled(member: &Installation) -> Fault {
     }
     let read = |file: &str| std::fs::read_to_string(host_root().join(&file[1..])).ok();
     let kubelet = read("/var/lib/kubelet/config.yaml").unwrap_or_default();
-    if !read(CONTAINERD_CONFIG).is_some_and(|containerd| have_other_drivers(&kubelet, &containerd))
+    let differs = |containerd: String| have_other_drivers(&kubelet, &containerd);
+    if has_cgroupfs_pods(&host_root().join("sys/fs/cgroup"))
+        || !read(CONTAINERD_CONFIG).is_some_and(differs)
     {
         return fault.fix("The kubelet does that if a probe fails, or the pod's sandbox changes. `journalctl -u kubelet` says which.");
     }
@@ -121,6 +124,13 @@ pub(crate) fn signalled(member: &Installation) -> Fault {
         "Set `SystemdCgroup = true` among runc's options in {CONTAINERD_CONFIG}. `containerd config default` prints a complete file."
     );
     Fault { repairs: vec![Repair::Restart("containerd".to_owned())], ..fault.fix(fix) }
+}
+
+/// Whether the kubelet has made its pods' cgroup without systemd. Since 1.31, it asks containerd 2 for the driver, and
+/// ignores its own config.
+fn has_cgroupfs_pods(cgroups: &Path) -> bool {
+    // cgroup v1 has a tree for each controller.
+    [cgroups.to_owned(), cgroups.join("memory")].iter().any(|root| root.join("kubepods").is_dir())
 }
 
 /// containerd does not use systemd's driver unless its config, or a file that this imports, says so.
@@ -157,6 +167,17 @@ mod tests {
         ] {
             let found = regular_interval(&Vec::from_iter(stops.iter().copied().map(at)), at(now));
             assert_eq!(found.map(|it| it.as_secs()), interval, "{stops:?} at {now}");
+        }
+    }
+
+    #[test]
+    fn the_kubelets_cgroup_shows_the_driver_that_it_uses() {
+        for (dir, is_cgroupfs) in
+            [("kubepods", true), ("memory/kubepods", true), ("kubepods.slice", false)]
+        {
+            let cgroups = tempfile::tempdir().unwrap();
+            std::fs::create_dir_all(cgroups.path().join(dir)).unwrap();
+            assert_eq!(has_cgroupfs_pods(cgroups.path()), is_cgroupfs, "{dir}");
         }
     }
 
