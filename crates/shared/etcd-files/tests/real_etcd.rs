@@ -461,3 +461,29 @@ fn puts(wal: &Path) -> Vec<String> {
     let entries = EntryReader::open(&disk, wal).unwrap().read_run(&replay.entries).unwrap();
     entries.iter().filter_map(put_key).collect()
 }
+
+/// The advice to move such files aside rests on this.
+#[test]
+fn only_files_without_a_leaders_entry_are_unused() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::new(&dir.path().join("data"), None);
+    Etcd::start("3.5.1", data_dir.root(), &[]).kill();
+    assert!(!data_dir.is_unused());
+
+    std::fs::write(data_dir.database(), [0; 16384]).unwrap();
+    assert!(!data_dir.is_unused(), "the log may have writes");
+    std::fs::remove_dir_all(data_dir.wal()).unwrap();
+    assert!(data_dir.is_unused());
+    assert!(!DataDir::new(data_dir.root(), Some(&dir.path().join("unmounted"))).is_unused());
+
+    let founders = InitialCluster::parse(&format!("m1={PEER_URL}")).unwrap();
+    let cluster = InitialCluster::new(&founders, "").unwrap();
+    for (restored_index, is_unused) in [(None, true), (Some(1), false)] {
+        let id = cluster.members[0].id;
+        let options = wal::Options::default();
+        create_log(Arc::new(OsDisk), &data_dir.wal(), &cluster, id, restored_index, options)
+            .unwrap();
+        assert_eq!(data_dir.is_unused(), is_unused);
+        std::fs::remove_dir_all(data_dir.wal()).unwrap();
+    }
+}

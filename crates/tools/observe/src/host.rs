@@ -69,6 +69,12 @@ pub struct PeerAnswer {
     pub is_host_up: bool,
     /// Whether any member that it lists has ever served. `None` if it does not reveal that.
     pub has_formed: Option<bool>,
+    /// The names and peer URLs that it lists, if none has served.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<(String, String)>,
+    /// The URL from this host's settings, if that accepts connections and `url` does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_to: Option<String>,
 }
 
 /// A host that `doctor --ssh` has examined, or has tried to.

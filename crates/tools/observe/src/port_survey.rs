@@ -281,13 +281,27 @@ pub async fn ask_peer(config: &Config, peer: &Peer, client_port: u16) -> Option<
     let listing =
         if port == Some(Port::Open) { read_members(config, &peer.url).await } else { None };
     let list = listing.map(|(_, list)| list).filter(|list| !list.is_empty());
+    // A member publishes its client URLs once it has had a leader.
+    let has_formed =
+        list.as_ref().map(|list| list.iter().any(|entry| !entry.client_urls.is_empty()));
+    let founders = list.filter(|_| has_formed == Some(false)).unwrap_or_default();
+    let pairs = |entry: &Entry| {
+        Vec::from_iter(entry.peer_urls.iter().map(|url| (entry.name.clone(), url.clone())))
+    };
+    let mut moved_to = peer.configured.clone().filter(|_| port != Some(Port::Open));
+    if let Some(url) = &moved_to
+        && probe_port(url).await != Some(Port::Open)
+    {
+        moved_to = None;
+    }
     Some(PeerAnswer {
         name: printable(if peer.name.is_empty() { &peer.url } else { &peer.name }.as_bytes()),
         url: peer.url.clone(),
         port: port?,
         is_host_up: [port, beside].iter().any(|port| *port != Some(Port::Unreachable)),
-        // A member publishes its client URLs once it has had a leader.
-        has_formed: list.map(|list| list.iter().any(|entry| !entry.client_urls.is_empty())),
+        has_formed,
+        members: founders.iter().flat_map(pairs).collect(),
+        moved_to,
     })
 }
 

@@ -7,3 +7,6 @@ mod member;
 mod restarts;
 mod scenario;
 mod site;
+
+pub use claims::setting;
+pub use scenario::Random;

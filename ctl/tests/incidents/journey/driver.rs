@@ -36,11 +36,20 @@ pub struct Person<S> {
     pub does: Vec<Deed<S>>,
     /// The rule of a note that the person wants to act on. A note needs no action otherwise.
     pub minds: Option<&'static str>,
+    /// Does on a host whatever the advice says to do by hand. Returns whether it says anything.
+    pub obeys: Option<fn(&mut S, &str, &str) -> bool>,
+    pub rounds_max: usize,
 }
 
 impl<S> Default for Person<S> {
     fn default() -> Self {
-        Self { knows: Vec::new(), does: Vec::new(), minds: None }
+        Self {
+            knows: Vec::new(),
+            does: Vec::new(),
+            minds: None,
+            obeys: None,
+            rounds_max: ROUNDS_MAX,
+        }
     }
 }
 
@@ -59,7 +68,7 @@ pub fn travel<S: Site>(site: &mut S, person: Person<S>) -> String {
     let mut journey = Journey { site, person, typed: Vec::new(), is_over_ssh: false };
     for round in 0.. {
         let Some(finding) = journey.wait_for_a_step(&host, round > 0) else { break };
-        assert!(round < ROUNDS_MAX, "after {round} rounds: {finding:#?}");
+        assert!(round < journey.person.rounds_max, "after {round} rounds: {finding:#?}");
         host = journey.act(&host, &finding, true);
     }
     host
@@ -157,6 +166,9 @@ impl<S: Site> Journey<'_, S> {
         }
         let mut steps = self.steps(host, finding);
         self.person.minds = None;
+        if self.person.obeys.is_some_and(|obey| obey(self.site, host, &finding.advice)) {
+            println!("by hand: {}", finding.advice);
+        }
         if let Some(at) = self.deed(finding) {
             let (words, deed) = self.person.does.remove(at);
             println!("by hand: {words}");

@@ -2,6 +2,7 @@
 
 mod foresight;
 mod journeys;
+mod mistakes;
 mod old_etcd;
 mod reports;
 mod site;

@@ -1,4 +1,4 @@
-//! Reads a running member's data directory, to see what the next etcd release would find after an upgrade.
+//! Reads the data directory of a member that may be running, to see what its next start would find.
 //!
 //! Nothing here takes a lock. The log is append-only, and a read of the database is repeated until no commit overlaps it.
 
@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use quorate_proto::walpb;
 use serde::Deserialize;
 
+use super::bootstrap::FIRST_TERM;
 use super::layout::DataDir;
 use crate::bbolt::Database;
 use crate::disk::{Disk, OsDisk};
@@ -21,6 +22,9 @@ use crate::wal::{Reader, Record};
 
 /// etcd commits about ten times per second, and reading the members takes a few pages.
 const DATABASE_ATTEMPTS: usize = 50;
+
+/// The most that etcd allocates for a database without keys.
+const NEW_DATABASE_BYTES: u64 = 32 << 10;
 
 /// The user data in etcd's v2 store, read from the newest `.snap` file and the log entries after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -122,6 +126,48 @@ impl DataDir {
             }
         }
         Err(Error::InUse { path, advice: "it changed during every read; try again" })
+    }
+
+    /// Whether a first start has left these files, and has not got as far as a leader. They then hold no write, and nothing
+    /// is lost if the member starts without them. False if that is unknown.
+    pub fn is_unused(&self) -> bool {
+        let is_small =
+            self.database().metadata().is_ok_and(|file| file.len() <= NEW_DATABASE_BYTES);
+        // Only the log and these files have the v2 keys.
+        let has_no_snapshot = snap::list(&self.snap()).is_ok_and(|files| files.is_empty());
+        is_small
+            && has_no_snapshot
+            && self.has_no_keys()
+            && self.has_only_founders().unwrap_or(false)
+    }
+
+    /// A database that was torn while it was created has none either.
+    fn has_no_keys(&self) -> bool {
+        let first_key = |database: Database| match database.bucket(bucket::KEY)? {
+            Some(keys) => keys.first(),
+            None => Ok(None),
+        };
+        match Database::open(&self.database()).and_then(first_key) {
+            Ok(first) => first.is_none(),
+            Err(error) => error.is_data_loss(),
+        }
+    }
+
+    /// The server founds a cluster with one change of members for each. A leader's first entry has a later term.
+    fn has_only_founders(&self) -> Result<bool> {
+        let mut log = match self.open_log() {
+            // A log elsewhere may be on a disk that is not mounted.
+            Err(error) if error.is_not_found() => return Ok(self.wal_in_member().is_some()),
+            log => log?,
+        };
+        while let Some((record, _)) = log.next_record()? {
+            match record {
+                Record::Snapshot(snapshot) if snapshot.index() > 0 => return Ok(false),
+                Record::Entry(entry) if entry.term() > FIRST_TERM => return Ok(false),
+                _ => {}
+            }
+        }
+        Ok(log.tail().hole.is_none() && log.segments().iter().all(|it| it.sequence == 0))
     }
 
     /// Reads the snapshot that a restart would use, and the log after it.

@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_client::Config;
 use quorate_host::examination::{
-    BackupService, Recovery, State, Symptom, Weight, archived_log, examine, examine_serving,
-    identity,
+    BackupService, Entry, Examined, Identity, Recovery, Socket, State, Symptom, Weight,
+    archived_log, examine, examine_serving, stored_ids,
 };
 use quorate_host::installation::{FormerCluster, Installation, detect_with_ephemeral};
 use quorate_net::{MemberUrl, is_loopback};
@@ -18,7 +18,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::includes;
-use crate::findings::minor_and_patch;
 use quorate_observe::{
     Audit, ClusterId, ClusterSnapshot, HostMember, HostReport, MemberId, MemberSnapshot,
     MemberState, Port, Reach, Sighting, ask_peer, ask_stranger, probe_port,
@@ -127,7 +126,7 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
     let used = config.tls.clone().unwrap_or_default();
     let members = Vec::from_iter(installed.iter().filter_map(|member| {
         let local = relate(member, cluster, scope)?;
-        let examined = match local.sighting {
+        let mut examined = match local.sighting {
             Sighting::Responds if member.pid.is_some() => examine_serving(member, is_alone),
             sighting => {
                 let is_failed_handshake =
@@ -136,6 +135,11 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
                 examine(member, Symptom { is_failed_handshake, presented }, since)
             }
         };
+        if let Some(listed) =
+            local.id.and_then(|id| cluster.member(id)).or_else(|| expected_as(&examined, cluster))
+        {
+            examined.identity.add_listed(member, entry_of(listed));
+        }
         let has_detected_tls =
             member.tls.as_ref().is_some_and(|own| (&own.ca, &own.cert) == (&used.ca, &used.cert));
         Some(HostMember {
@@ -162,13 +166,30 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
     }
 }
 
+fn entry_of(listed: &MemberSnapshot) -> Entry {
+    Entry {
+        id: Some(listed.id.0),
+        name: listed.name.clone(),
+        peer_urls: listed.peer_urls.clone(),
+        client_urls: listed.client_urls.clone(),
+    }
+}
+
+/// The member that has yet to start, and that any one of these settings names. The others may be mistyped.
+fn expected_as<'a>(found: &Examined, cluster: &'a ClusterSnapshot) -> Option<&'a MemberSnapshot> {
+    let own_entries = found.initial_cluster.iter().filter(|(name, _)| *name == found.name);
+    let urls = Vec::from_iter(own_entries.map(|(_, url)| url).chain(&found.peer_urls).cloned());
+    let mut expected = cluster.members.iter().filter(|listed| listed.client_urls.is_empty());
+    expected.find(|listed| listed.name == found.name || entry_of(listed).shares_peer_url(&urls))
+}
+
 /// `None` if the member is out of scope.
 fn relate(
     member: &Installation,
     cluster: &ClusterSnapshot,
     scope: HostScope,
 ) -> Option<HostMember> {
-    let stored_ids = identity(member).map(|(cluster, own)| (ClusterId(cluster), MemberId(own)));
+    let stored_ids = stored_ids(member).map(|(cluster, own)| (ClusterId(cluster), MemberId(own)));
     let client_urls = [&member.endpoints[..], &member.advertised_client_urls].concat();
     // Members that were started with the defaults all have the same IDs and peer URL.
     let is_elsewhere = |listed: &MemberSnapshot| {
@@ -182,7 +203,10 @@ fn relate(
     };
     let by_data = stored_ids.filter(|(id, _)| cluster.cluster_id.last() == Some(id));
     let by_data = by_data.and_then(|(_, id)| cluster.member(id)).filter(|it| !is_elsewhere(it));
-    let id = by_data.or_else(|| cluster.members.iter().find(is_expected)).map(|listed| listed.id);
+    let by_settings = cluster.members.iter().find(is_expected);
+    let is_disputed = by_data.zip(by_settings).is_some_and(|(one, other)| one.id != other.id);
+    let is_borrowed = is_disputed && Identity::read(member).data_owner().is_some();
+    let id = by_data.filter(|_| !is_borrowed).or(by_settings).map(|listed| listed.id);
     let is_whole_host = scope != HostScope::Cluster;
     let is_given =
         cluster.unmatched_endpoints.iter().any(|given| includes(&client_urls, &given.endpoint));
@@ -210,6 +234,35 @@ async fn probe_peers(cluster: &ClusterSnapshot, config: &Config, local: &mut Hos
     local.peers = answers.into_iter().flatten().collect();
 }
 
+/// A firewall rule can forward a port at which no socket listens.
+async fn find_forwarded_urls(table: &mut Identity) {
+    for (url, socket) in table.sockets.iter_mut().filter(|(_, socket)| **socket == Socket::Closed) {
+        if probe_port(url).await == Some(Port::Open) {
+            *socket = Socket::Forwarded;
+        }
+    }
+}
+
+/// Whether its peer port is at the URL in its settings, and not at the one that the cluster lists. A loopback URL has a rule
+/// of its own, and other hosts may resolve a name that this one does not.
+async fn has_moved(table: &Identity) -> bool {
+    let (Some([old]), [new]) =
+        (table.listed.as_ref().map(|it| &it.peer_urls[..]), &table.settings.peer_urls[..])
+    else {
+        return false;
+    };
+    if old == new || is_loopback(old) || is_loopback(new) || table.data.is_none() {
+        return false;
+    }
+    let is_gone = match table.sockets.get(old) {
+        Some(Socket::Foreign) if MemberUrl::new(old).ip().is_some() => {
+            probe_port(old).await != Some(Port::Open)
+        }
+        socket => socket.is_some_and(|socket| socket.is_dead_end()),
+    };
+    is_gone && probe_port(new).await == Some(Port::Open)
+}
+
 /// Settings alone prove nothing: an address may be forwarded, and `--initial-cluster` may name members that are long gone.
 async fn probe(cluster: &ClusterSnapshot, config: &Config, local: &mut HostMember) {
     probe_peers(cluster, config, local).await;
@@ -219,24 +272,9 @@ async fn probe(cluster: &ClusterSnapshot, config: &Config, local: &mut HostMembe
     {
         found.foreign_address = None;
     }
-    // Since etcd 3.4, the peers' metrics show whether they reach it, which is better evidence than this host's view.
-    let has_no_witness = |listed: &&MemberSnapshot| {
-        cluster.members.len() == 1
-            || listed
-                .version
-                .known()
-                .and_then(|it| minor_and_patch(it))
-                .is_some_and(|(minor, _)| minor < 4)
-    };
-    let listed = local.id.and_then(|id| cluster.member(id)).filter(has_no_witness);
-    if let (Some([old]), [new]) = (listed.map(|it| &it.peer_urls[..]), &found.peer_urls[..])
-        && old != new
-        && !is_loopback(old)
-        && !is_loopback(new)
-        && MemberUrl::new(old).ip().is_some()
-    {
-        let (old, new) = tokio::join!(probe_port(old), probe_port(new));
-        local.has_moved = old != Some(Port::Open) && new == Some(Port::Open);
+    if found.state == State::Running {
+        find_forwarded_urls(&mut found.identity).await;
+        local.has_moved = has_moved(&found.identity).await;
     }
     if local.id.is_none() || found.initial_cluster.len() <= cluster.members.len() {
         return;

@@ -3,7 +3,7 @@
 use crate::examination::fault::Fault;
 use crate::examination::log::Message;
 use crate::examination::reasons::{ADDRESS, Next, PORT, Reason};
-use crate::examination::{files, settings};
+use crate::examination::{files, listeners, settings};
 use crate::installation::{Installation, PortHolder, foreign_holder, host_root};
 use quorate_input::split_list;
 use quorate_net::{MemberUrl, is_local};
@@ -11,14 +11,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-
-/// Each setting with etcd's default.
-const SETTINGS: [(&str, &str); 4] = [
-    ("listen-peer-urls", "http://localhost:2380"),
-    ("listen-client-urls", "http://localhost:2379"),
-    ("listen-client-http-urls", ""),
-    ("listen-metrics-urls", ""),
-];
 
 /// An IP address that a member advertises to clients, but that this host does not have. That is right behind NAT or a load
 /// balancer, so it is a fault only if the member cannot be reached there.
@@ -31,7 +23,7 @@ pub struct ForeignAddress {
 }
 
 /// Whether the member's URLs are known, and mean here what they mean to the member.
-fn shares_network(member: &Installation) -> bool {
+pub(crate) fn shares_network(member: &Installation) -> bool {
     let has_own_network = member.container.as_ref().is_some_and(|own| own.has_own_network);
     let namespace = |process: String| std::fs::read_link(format!("/proc/{process}/ns/net")).ok();
     let theirs = member.pid.and_then(|pid| namespace(pid.to_string()));
@@ -43,9 +35,7 @@ fn shares_network(member: &Installation) -> bool {
 }
 
 fn listen_urls(member: &Installation) -> impl Iterator<Item = &str> {
-    SETTINGS.into_iter().flat_map(|(name, default)| {
-        split_list(Some(member.value(name)).filter(|list| !list.is_empty()).unwrap_or(default))
-    })
+    listeners::all(member).map(|(_, url)| url)
 }
 
 /// For a member that is not running. `logged` is the reason for the last exit, with its message.

@@ -31,7 +31,7 @@ pub(crate) fn data_dir(member: &Installation) -> Option<DataDir> {
 }
 
 /// The cluster's ID and the member's, from its WAL.
-pub fn identity(member: &Installation) -> Option<(u64, u64)> {
+pub fn stored_ids(member: &Installation) -> Option<(u64, u64)> {
     let found = data_dir(member)?.identity().ok()?;
     Some((found.cluster_id(), found.node_id()))
 }
@@ -39,6 +39,12 @@ pub fn identity(member: &Installation) -> Option<(u64, u64)> {
 /// The members that its database lists. Empty if that cannot be read.
 pub fn stored_members(member: &Installation) -> Vec<Member> {
     data_dir(member).and_then(|dir| dir.stored_members().ok()).unwrap_or_default()
+}
+
+/// The directories of its data, if it has some and has stored nothing there.
+pub(crate) fn unused_dirs(member: &Installation) -> Vec<PathBuf> {
+    let Some(dir) = data_dir(member).filter(DataDir::is_unused) else { return Vec::new() };
+    [dir.member()].into_iter().chain(member.wal_dir.clone()).collect()
 }
 
 /// The mount that holds a path of this host, and the rest of that path.

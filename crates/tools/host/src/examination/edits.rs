@@ -1,4 +1,4 @@
-//! Checks the settings that were edited since a member started. Those that it runs with have been accepted.
+//! Checks settings as the next start would. Those that a member runs with have been accepted.
 
 use std::path::PathBuf;
 
@@ -6,9 +6,10 @@ use crate::installation::{
     Installation, NextStart, SettingSource, host_root, is_same_file, null_separated,
 };
 use quorate_input::{parse_int, split_list};
-use quorate_net::{MemberUrl, is_wildcard};
+use quorate_net::MemberUrl;
 
 use crate::examination::fault::Fault;
+use crate::examination::listeners::{self, Socket, socket_at};
 use crate::examination::reasons::{
     ADVERTISE_URL, CONFLICT, INVALID_SETTING, LISTEN_NAME, NO_CERTIFICATE, Next, UNKNOWN_FLAG,
 };
@@ -36,12 +37,19 @@ const HEARTBEATS_MIN: u64 = 5;
 /// Far more than any build of a server.
 const PROGRAM_BYTES_MAX: u64 = 512 << 20;
 
-/// The settings that the server would reject.
+/// The edits that the server would reject.
 pub(crate) fn rejected(running: &Installation, next: &NextStart) -> Vec<Fault> {
     let member = &next.member;
-    let is_edited = |name: &str| running.value(name) != member.value(name);
     let mut faults = Vec::from_iter(unknown_flag(running, next));
     faults.extend(conflict(running, next));
+    faults.extend(invalid(member, |name| running.value(name) != member.value(name)));
+    faults
+}
+
+/// The values that every release rejects, among the settings that no start has accepted yet.
+pub(crate) fn invalid(member: &Installation, is_edited: impl Fn(&str) -> bool) -> Vec<Fault> {
+    let has_new_listener = listeners::all(member).any(|(setting, _)| is_edited(setting));
+    let mut faults = Vec::from_iter(listeners::overlap(member).filter(|_| has_new_listener));
     faults.extend(
         INTEGERS
             .into_iter()
@@ -80,7 +88,7 @@ pub(crate) fn consequences(running: &Installation, next: &Installation) -> Vec<F
 
 fn in_settings(fault: Fault, member: &Installation, setting: &str) -> Fault {
     let fix = format!("{} Its settings are in {}.", fault.fix, place_of(member, setting));
-    fault.fix(fix)
+    Fault { next: Next::Edit(setting.to_owned()), ..fault.fix(fix) }
 }
 
 /// Only the binary knows its flags, and a container's must not be run on the host. Every release has their names as text.
@@ -183,14 +191,7 @@ fn closed_url(
     listen: &str,
     advertise: &str,
 ) -> Option<Fault> {
-    let serves = |member: &Installation, url: &str| {
-        let wanted = MemberUrl::new(url);
-        split_list(member.value(listen)).any(|own| {
-            let listener = MemberUrl::new(own);
-            (listener.scheme, listener.port) == (wanted.scheme, wanted.port)
-                && (listener.host == wanted.host || is_wildcard(own) || wanted.ip().is_none())
-        })
-    };
+    let serves = |member: &Installation, url: &str| socket_at(member, listen, url) == Socket::Own;
     let is_peer = advertise.contains("peer");
     let used = if is_peer { &running.peer_urls } else { &running.advertised_client_urls };
     let is_kept = |url: &String| is_peer || next.advertised_client_urls.contains(url);

@@ -4,7 +4,7 @@
 use crate::examination::fault::Fault;
 use crate::examination::files::are_settings_newer;
 use crate::examination::log::Message;
-use crate::examination::reasons::{CONFLICT, INVALID_SETTING, NAME, Next, Reason, UNKNOWN_FLAG};
+use crate::examination::reasons::{CONFLICT, INVALID_SETTING, Next, Reason, UNKNOWN_FLAG};
 use crate::examination::settings::{self, Form, written_in};
 use crate::examination::upgrade::edits_for_rejected;
 use crate::installation::Installation;
@@ -13,9 +13,6 @@ use crate::installation::syntax::flag_name;
 pub(crate) fn check(member: &Installation, logged: &Reason, message: &Message) -> Option<Fault> {
     if *logged == INVALID_SETTING {
         return invalid_value(member, message);
-    }
-    if *logged == NAME {
-        return Some(unlisted_name(member));
     }
     let mut words =
         message.text.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter));
@@ -82,23 +79,6 @@ fn rejected_setting(message: &str) -> Option<(&str, String)> {
     }
     let word = rest.split(':').next()?;
     Some((value, word.strip_prefix("flag -").map(str::to_owned).or_else(|| flag_name(word))?))
-}
-
-/// etcd does not trim the entries of the list.
-fn unlisted_name(member: &Installation) -> Fault {
-    let entries = member.value("initial-cluster").split(',');
-    let names = Vec::from_iter(entries.filter_map(|entry| Some(entry.split_once('=')?.0)));
-    let fault = Fault::of(&NAME);
-    if names.contains(&member.name.as_str()) || names.is_empty() {
-        return fault;
-    }
-    if names.iter().any(|name| name.trim() == member.name) {
-        let place = settings::place_of(member, "initial-cluster");
-        return fault
-            .cause("--initial-cluster has a space beside its name")
-            .fix(format!("Remove the spaces from that list, in {place}."));
-    }
-    fault.evidence(format!("Its name is {}, and the list has {}", member.name, names.join(", ")))
 }
 
 #[cfg(test)]

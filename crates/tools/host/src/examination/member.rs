@@ -3,17 +3,19 @@
 use crate::examination::addresses::{self, ForeignAddress};
 use crate::examination::certificates::{CLIENTS, Checker, Lockout};
 use crate::examination::fault::{Fault, Weight};
+use crate::examination::identity::Identity;
 use crate::examination::log::{Clue, Log};
 use crate::examination::open_files::{self, Deleted};
-use crate::examination::reasons::{MISSING_FILE, PEER_TLS, SLOW_DISK, TIMEOUT, UNRESOLVED_PEER};
+use crate::examination::reasons::{
+    MISSING_FILE, Next, PEER_TLS, SLOW_DISK, TIMEOUT, UNRESOLVED_PEER,
+};
 use crate::examination::settings::{self, Places};
 use crate::examination::supervisor::supervisor_of;
 use crate::examination::system::process_start;
-use crate::examination::{data, files, flags, history, outlook, redact};
+use crate::examination::{data, edits, files, first_start, flags, history, outlook, redact};
 use crate::installation::{Attempt, Control, Ending, Installation, last_attempt, next_start};
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Repair, Supervisor};
-use quorate_etcd_files::rows::Member;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -90,6 +92,7 @@ pub struct Examined {
     pub joins: bool,
     /// The other members in its data, or else in its settings. Empty if this host cannot dial them as it does.
     pub peers: Vec<Peer>,
+    pub identity: Identity,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +101,9 @@ pub struct Peer {
     pub url: String,
     /// `url` with the address that the member's own hosts file has for it.
     pub dialled: String,
+    /// Its URL in the member's settings, if the member's data has another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub configured: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,7 +199,14 @@ pub fn examine_with(
         Some(reason) => faults.iter().position(|fault| fault.id == reason.id),
         None => faults.iter().position(explains).filter(|_| state != State::Stopped),
     };
-    let cause = at.map(|at| faults.remove(at)).or(logged.map(Fault::of)).or(signalled);
+    let mut cause = at.map(|at| faults.remove(at));
+    cause = cause.or_else(|| as_logged(member, state, clue.as_ref()?)).or(signalled);
+    // Another start would only fail at the next fault.
+    if let Some(at) =
+        faults.iter().position(explains).filter(|_| cause.as_ref().is_some_and(|it| it.is_past))
+    {
+        cause = Some(faults.remove(at));
+    }
     faults.extend(
         unresolved.map(|clue| Fault::of(&UNRESOLVED_PEER).evidence(quote(&attempt, &clue).text)),
     );
@@ -224,9 +237,24 @@ pub fn examine_with(
     }
 }
 
+/// The reason in its log, where the host shows no such fault. One in the settings may have been corrected since.
+fn as_logged(member: &Installation, state: State, clue: &Clue<'_>) -> Option<Fault> {
+    let reason = clue.reason?;
+    let fault = Fault::of(reason);
+    let is_edited = state != State::Running
+        && matches!(reason.next, Next::Edit(_))
+        && files::are_settings_newer(member, clue.message.at);
+    if !is_edited {
+        return Some(fault);
+    }
+    let past = Fault::past(reason, reason.cause).evidence("Its settings have changed since");
+    Some(Fault { next: fault.next, ..past })
+}
+
 /// What does not depend on its log.
 fn outline(member: &Installation, tls: &Checker<'_>, state: State) -> Examined {
-    let stored = data::stored_members(member);
+    let identity = Identity::read(member);
+    let n_stored = identity.others.len() + identity.data.iter().len();
     let is_data_ephemeral = data::has_ephemeral_data(member);
     let open = member.pid.map_or(Ok(None), open_files::deleted);
     let certificates = tls.files.certificates.iter();
@@ -239,9 +267,10 @@ fn outline(member: &Installation, tls: &Checker<'_>, state: State) -> Examined {
         volume_advice: if is_data_ephemeral { data::volume_advice(member) } else { String::new() },
         renewal: tls.renewal(),
         raft_timeouts_ms: settings::raft_timeouts_ms(member),
-        n_members: Some(stored.len()).filter(|n_members| *n_members > 0 && state != State::Running),
+        n_members: Some(n_stored).filter(|n_members| *n_members > 0 && state != State::Running),
         joins: member.value("initial-cluster-state") == "existing",
-        peers: peers(member, stored),
+        peers: peers(member, &identity),
+        identity,
         supervisor: supervisor_of(member),
         places: Places::of(member),
         certificates: certificates
@@ -267,17 +296,22 @@ fn running(member: &Installation, tls: &Checker<'_>) -> Examined {
     Examined { faults, foreign_address, new_quota_bytes, ..outline(member, tls, State::Running) }
 }
 
-fn peers(member: &Installation, stored: Vec<Member>) -> Vec<Peer> {
-    let own_id = data::identity(member).map(|(_, id)| id);
-    let mut known = settings::initial_cluster(member);
-    if !stored.is_empty() {
-        let others = stored.into_iter().filter(|other| Some(other.id) != own_id);
-        known = others.filter_map(|it| Some((it.name, it.peer_urls.into_iter().next()?))).collect();
+fn peers(member: &Installation, identity: &Identity) -> Vec<Peer> {
+    let configured = settings::initial_cluster(member);
+    let mut known = configured.clone();
+    if identity.data.is_some() || !identity.others.is_empty() {
+        let others = identity.others.iter();
+        known = others
+            .filter_map(|it| Some((it.name.clone(), it.peer_urls.first()?.clone())))
+            .collect();
     }
     known.retain(|(name, url)| *name != member.name && !member.peer_urls.contains(url));
     known.sort();
     let peer = |(name, url): (String, String)| {
-        Some(Peer { dialled: addresses::as_member_dials(member, &url)?, name, url })
+        let in_settings =
+            configured.iter().find(|entry| entry.0 == name).map(|entry| entry.1.clone());
+        let configured = in_settings.filter(|other| *other != url);
+        Some(Peer { dialled: addresses::as_member_dials(member, &url)?, name, url, configured })
     };
     known.into_iter().filter_map(peer).collect()
 }
@@ -332,9 +366,28 @@ fn inspect(
         Vec::from_iter(logged.and_then(|(reason, message)| flags::check(member, reason, message)));
     let not_found = logged.filter(|(reason, _)| **reason == MISSING_FILE);
     faults.extend(not_found.and_then(|(_, message)| files::not_found(member, message)));
-    faults.extend(addresses::check(member, logged));
+    let mut obstacles = next_start_obstacles(member);
+    obstacles.extend(addresses::check(member, logged));
+    for fault in obstacles {
+        if faults.iter().all(|known| known.id != fault.id || (known.is_past && !fault.is_past)) {
+            faults.retain(|known| known.id != fault.id);
+            faults.push(fault);
+        }
+    }
     let logged = logged.map(|(reason, message)| (reason, message.text.as_str()));
     faults.extend(data::check(member, logged, reads_wal));
+    faults
+}
+
+/// What the server would reject in its settings as they are now, whatever has stopped its last start.
+fn next_start_obstacles(member: &Installation) -> Vec<Fault> {
+    if member.has_unknown_settings {
+        return Vec::new();
+    }
+    let mut faults = edits::invalid(member, |_| true);
+    if data::is_missing(member) || data::lacks_wal(member) {
+        faults.extend(first_start::check(member));
+    }
     faults
 }
 

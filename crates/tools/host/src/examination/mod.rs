@@ -5,7 +5,9 @@
 //!
 //! For a member that does not serve, [`examine`] starts from its last attempt to start: `log` finds the line that ended it, and
 //! `reasons` knows what that line means. `addresses`, `flags`, `files`, `data` and `certificates` then look at the host as it
-//! is now, to name the address, flag or file at fault, and to find what would stop the next attempt.
+//! is now, to name the address, flag or file at fault. With `edits` and `first_start`, they find what would stop the next attempt.
+//!
+//! `identity` is the table of who a member is, according to its settings, its data, its sockets and its peers.
 //!
 //! For a running member, `history` explains its restarts. `outlook` applies the same checks to the settings of its next start,
 //! of which `edits` judges those that have changed, and asks what its next write would do. `boot` asks what a reboot would do.
@@ -22,8 +24,11 @@ mod data;
 mod edits;
 mod fault;
 mod files;
+mod first_start;
 mod flags;
 mod history;
+mod identity;
+mod listeners;
 mod log;
 mod log_reader;
 mod member;
@@ -32,6 +37,8 @@ mod outlook;
 pub mod pod;
 mod reasons;
 mod redact;
+#[cfg(test)]
+mod samples;
 pub mod settings;
 mod start;
 mod supervisor;
@@ -42,15 +49,17 @@ pub mod upgrade;
 pub use addresses::{ForeignAddress, missing_address};
 pub use agent::{BACKUP_UNIT, BackupService, Recovery, RecoveryKind};
 pub use certificates::Lockout;
-pub use data::{identity, is_ephemeral, mount_of, stored_members};
+pub use data::{is_ephemeral, mount_of, stored_ids, stored_members};
 pub use fault::{Fault, Weight};
 pub use history::RESTARTS;
+pub use identity::{CLIENT_URLS, Entry, Identity, PEER_URLS};
+pub use listeners::{CLIENT_LISTENERS, PEER_LISTENERS, Socket, listening_at};
 pub use log::Level;
 pub use log_reader::{LogEntry, LogReader, MemberLog};
 pub use member::{Examined, Peer, Quote, State, Symptom, examine, examine_serving, examine_with};
 pub use open_files::Deleted;
 pub use outlook::{QUOTA_DEFAULT, VOLATILE_DATA};
-pub use reasons::{NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT};
+pub use reasons::{DAMAGED, NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT};
 pub use redact::archived_log;
 pub use start::{failed_start, obstacle};
 pub use supervisor::supervisor_of;

@@ -32,6 +32,7 @@ pub enum Next<Name = String> {
 }
 
 /// The IDs of the faults that other code treats specially.
+pub const DAMAGED: &str = "damage";
 pub const START_TIMEOUT: &str = "timeout";
 pub const PEER_CERTIFICATE: &str = "peer-certificate";
 pub const NO_PEERS: &str = "no-peers";
@@ -51,7 +52,7 @@ use Next::{Edit, Nothing, Replace, Start};
 
 #[rustfmt::skip]
 mod rows {
-    use super::{Edit, NO_PEERS, NOT_ACCEPTED, Nothing, PEER_CERTIFICATE, Reason, Replace, START_TIMEOUT, Start, reason};
+    use super::{DAMAGED, Edit, NO_PEERS, NOT_ACCEPTED, Nothing, PEER_CERTIFICATE, Reason, Replace, START_TIMEOUT, Start, reason};
 
     pub const KUBELET: Reason = reason("kubelet", &["the kubelet is not running"],
         "the kubelet is not running", "Start it. If it fails, read `journalctl -u kubelet`.", Start);
@@ -77,7 +78,7 @@ mod rows {
         "Give the member's user access to the file and its directories. With SELinux, also check their labels.", Start);
     pub const SPACE: Reason = reason("disk-full", &["no space left on device", "disk quota exceeded", "quota exceeded (os error"],
         "its disk is full", "[Free some space](#the-disk-is-full), but never delete files under `member/`.", Start);
-    pub const DAMAGE: Reason = reason("damage",
+    pub const DAMAGE: Reason = reason(DAMAGED,
         &["walpb: crc mismatch", "failed to read WAL", "read wal error", "wal: file not found", "snap: snapshot file doesn't exist",
           "failed to recover v3 backend from snapshot", "invalid database", "freepages: failed to get all reachable pages",
           "invalid page type", "assertion failed: Page expected to be", "is damaged at offset", "wrong checksum for revision",
@@ -109,6 +110,9 @@ mod rows {
         "Stop whatever else loads that disk, or move the data to a faster one. Neither a restart nor a recovery helps.", Nothing);
     pub const NAME: Reason = reason("name", &["couldn't find local name"],
         "its name is not in --initial-cluster", "Make `--name` and its entry in `--initial-cluster` agree.", Edit("initial-cluster"));
+    pub const PEER_URL: Reason = reason("peer-url", &["but missing from --initial-", "to match --initial-cluster", "--initial-cluster must include"],
+        "its peer URL differs from the one in --initial-cluster",
+        "Make `--initial-advertise-peer-urls` and its entry in `--initial-cluster` agree. Host names must resolve.", Edit("initial-cluster"));
     pub const BINARY: Reason = reason("binary", &["Failed at step EXEC", "status=203/EXEC", "exec format error", "executable file not found"],
         "its binary cannot be executed", "Check that it exists, is executable, and was built for this CPU.", Start);
     pub const LISTEN_NAME: Reason = reason("listen-name", &["expected IP in URL for binding"],
@@ -155,9 +159,7 @@ mod rows {
             "another process has its data directory", "Stop that process.", Start),
         &NO_CERTIFICATE,
         &NAME,
-        &reason("peer-url", &["but missing from --initial-", "to match --initial-cluster", "--initial-cluster must include"],
-            "its peer URL differs from the one in --initial-cluster",
-            "Make `--initial-advertise-peer-urls` and its entry in `--initial-cluster` agree. Host names must resolve.", Edit("initial-cluster")),
+        &PEER_URL,
         &reason(NO_PEERS, &["cannot fetch cluster info from peer urls"],
             "it has no data, and reaches no member to join",
             "If it had data, mount its disk or correct `--data-dir`. Otherwise start the other members, and check the peer URLs, \

@@ -4,10 +4,13 @@ use crate::installation::syntax::{Flag, parse_flags, variable_name};
 use crate::installation::{
     Control, Installation, SettingSource, host_root, next_start, null_separated,
 };
+use quorate_advice::text::printable;
 use quorate_net::is_loopback;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+pub const INITIAL_CLUSTER: &str = "initial-cluster";
 
 /// How a setting is written. An unknown flag stops etcd, but an unknown variable or key is ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -197,13 +200,31 @@ impl Places {
     pub fn get(&self, setting: &str) -> &Place {
         self.others.get(setting).unwrap_or(&self.usual)
     }
+
+    /// A sentence for each place, such as `Set ETCD_NAME=cp1 in /etc/default/etcd.`
+    pub fn edits(&self, settings: &[(&str, String)]) -> String {
+        let mut by_place: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (name, value) in settings {
+            let place = self.get(name);
+            let assignment = place.form.assignment(name, &printable(value.as_bytes()));
+            by_place.entry(&place.text).or_default().push(assignment);
+        }
+        let sentences =
+            by_place.iter().map(|(place, all)| format!("Set {} in {place}.", all.join(" and ")));
+        Vec::from_iter(sentences).join(" ")
+    }
 }
 
 /// The names and peer URLs in `--initial-cluster`.
 pub fn initial_cluster(member: &Installation) -> Vec<(String, String)> {
-    let entries = quorate_input::split_list(member.value("initial-cluster"));
+    let entries = quorate_input::split_list(member.value(INITIAL_CLUSTER));
     let pairs = entries.filter_map(|entry| entry.split_once('='));
     pairs.map(|(name, url)| (name.trim().to_owned(), url.trim().to_owned())).collect()
+}
+
+/// The reverse of [`initial_cluster`].
+pub fn join_entries(entries: &[(String, String)]) -> String {
+    Vec::from_iter(entries.iter().map(|(name, url)| format!("{name}={url}"))).join(",")
 }
 
 /// A package starts its member on loopback when it is installed. If the operator has configured that member since, and not

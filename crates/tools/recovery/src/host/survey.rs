@@ -25,9 +25,6 @@ use crate::member::certificates;
 use crate::member::{Administrators, identify};
 use crate::survivor::{is_empty, is_log_intact, read_live};
 
-/// The most that etcd allocates for a database without keys.
-const NEW_DATABASE_BYTES: u64 = 32 << 10;
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HostSurvey {
     /// Equal for two surveys of the same host.
@@ -217,13 +214,6 @@ fn reject_obstacles(member: &MemberSetup) -> Result<()> {
     }
 }
 
-/// A start that is rejected by the cluster leaves a new database, and no WAL.
-fn is_only_begun(data_dir: &DataDir) -> bool {
-    let is_small =
-        data_dir.database().metadata().is_ok_and(|file| file.len() <= NEW_DATABASE_BYTES);
-    is_small && !data_dir.wal().exists()
-}
-
 fn problem(member: &MemberSetup, data: &Data, is_running: bool) -> Option<String> {
     let damage = match data {
         Data::None => {
@@ -257,7 +247,7 @@ fn survey_member(installation: Installation) -> Result<MemberSurvey> {
             identify(&mut setup, &mut facts);
             Data::Readable(Box::new(facts), administrators)
         }
-        Some(Err(_)) if is_only_begun(&data_dir) => Data::None,
+        Some(Err(_)) if data_dir.is_unused() => Data::None,
         Some(Err(error)) => Data::Unreadable(error.to_string()),
     };
     reject_obstacles(&setup)?;

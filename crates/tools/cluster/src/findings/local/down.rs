@@ -6,8 +6,9 @@ use quorate_host::examination::{
     Examined, Fault, NO_PEERS, NOT_ACCEPTED, Next, Quote, START_TIMEOUT, State,
 };
 
+use super::first_start::{self, FIRST_START};
 use super::fix::{about, advise, follow, lesser, or_rejoin, peer_endpoint};
-use super::peers;
+use super::{identity, peers};
 use crate::findings::recovery::if_gone_for_good;
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Nature, Remedy, Severity};
@@ -42,7 +43,12 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
         found.cause.as_ref().is_none_or(|it| it.id == fault.id || it.id == START_TIMEOUT)
     };
     let at_peers = peers::cause(cluster, local).filter(|_| may_wait_for_peers(found));
-    let cause = outdated.take_if(is_cause).or(at_peers).or(found.cause.clone());
+    let of_identity = identity::borrowed_data(local)
+        .or_else(|| first_start::fault(cluster, local).filter(|_| is_about_membership(found)));
+    if of_identity.is_some() {
+        outdated = None;
+    }
+    let cause = of_identity.or(outdated.take_if(is_cause)).or(at_peers).or(found.cause.clone());
     let cause = cause.or_else(|| unlisted(cluster, local));
     let mut first = first(cluster, local, cause, severity);
     let has_neighbours = cluster.audit.host.as_ref().is_some_and(|host| host.has_several_members);
@@ -147,6 +153,14 @@ fn with_alternatives(
             or_rejoin(cluster, local, finding).steps(cluster, title, [read])
         }
         UNKNOWN => or_rejoin(cluster, local, finding),
+        FIRST_START => first_start::or_restore(cluster, local, finding),
+        peers::MOVED => {
+            let title = Title::when(
+                "the old addresses are gone for good",
+                "stop the others, and recover from this host",
+            );
+            finding.steps(cluster, title, [step::recover(cluster, Some(local), &[])])
+        }
         // Under systemd, a survivor keeps being stopped for not becoming ready.
         START_TIMEOUT if !cluster.members.is_empty() || has_peers(cluster, found) => {
             if_gone_for_good(cluster, finding)
@@ -170,6 +184,12 @@ fn unlisted(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     Some(fault.fix(
         "If it belongs to another cluster, start that cluster's other members. Otherwise stop it.",
     ))
+}
+
+/// Whether it would get as far as its peers. Any other cause comes first.
+fn is_about_membership(found: &Examined) -> bool {
+    let is_rejected = |cause: &Fault| cause.next == Next::Replace || cause.is_past;
+    may_wait_for_peers(found) || found.cause.as_ref().is_some_and(is_rejected)
 }
 
 /// Whether its own host shows no cause, or only that the others have not let it in.
@@ -237,8 +257,9 @@ pub(super) fn cite(cluster: &ClusterSnapshot, Quote { source, at, text }: &Quote
 
 fn evidence(cluster: &ClusterSnapshot, local: &HostMember, fault: &Fault) -> String {
     let found = &local.examined;
-    let is_about_peers =
-        may_wait_for_peers(found) && fault.next != Next::Replace && fault.id != STOPPED;
+    let is_about_peers = may_wait_for_peers(found)
+        && fault.next != Next::Replace
+        && ![STOPPED, FIRST_START, peers::MOVED].contains(&fault.id.as_str());
     let unchecked = (!found.unchecked.is_empty())
         .then(|| format!("Not checked: {}", found.unchecked.join(", ")));
     let parts = [

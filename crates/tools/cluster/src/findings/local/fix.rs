@@ -5,6 +5,7 @@ use quorate_host::examination::{
     Fault, NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT, State, Weight,
 };
 
+use super::first_start;
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Rule, Severity, Topic};
 use quorate_observe::{
@@ -145,19 +146,14 @@ pub(super) fn peer_endpoint<'a>(
 }
 
 fn start_empty(cluster: &ClusterSnapshot, local: &HostMember, finding: Finding) -> Finding {
-    let (found, state) = (&local.examined, "initial-cluster-state");
-    let place = found.places.get(state);
+    let found = &local.examined;
     let advice = format!(
-        "The others need its vote. Stop it, move {} aside, and set {} in {}.",
+        "The others need its vote. Stop it, and move {} aside. {}",
         found.data_dir.join("member").display(),
-        place.form.assignment(state, "existing"),
-        place.text
+        found.places.edits(&first_start::edits_to_join(cluster, local))
     );
-    finding.advice(advice).steps(
-        cluster,
-        Title::then("start it"),
-        [step::start(cluster, found, Some(state))],
-    )
+    let start = step::start(cluster, found, Some("initial-cluster-state"));
+    finding.advice(advice).steps(cluster, Title::then("start it"), [start])
 }
 
 fn unusable_data(cluster: &ClusterSnapshot, local: &HostMember) -> Data {

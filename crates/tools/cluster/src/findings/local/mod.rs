@@ -1,7 +1,9 @@
 //! Rule about this host, or the members' pods: what the examination means for the cluster, and which steps follow.
 
 mod down;
+mod first_start;
 mod fix;
+mod identity;
 mod peers;
 mod pod_replacement;
 mod pods;

@@ -1,9 +1,12 @@
 //! What the peer ports of the other members show about a member on this host that has no quorum.
 
+use quorate_advice::text::printable;
 use quorate_host::examination::{Fault, Next};
 
 use crate::findings::recovery::peer_port;
 use quorate_observe::{ClusterSnapshot, HostMember, PeerAnswer, Port};
+
+pub(super) const MOVED: &str = "peers-moved";
 
 /// For example `node2's peer port refuses connections, and node3's does not respond`.
 pub(super) fn describe(local: &HostMember) -> Option<String> {
@@ -17,7 +20,11 @@ pub(super) fn describe(local: &HostMember) -> Option<String> {
             }
             (Port::Unreachable, _) => "does not respond",
         };
-        format!("{} {answer}", peer.name)
+        // Before the first leader, nothing has shown that the URL is right.
+        if local.examined.identity.unused_dirs.is_empty() || peer.port == Port::Open {
+            return format!("{} {answer}", peer.name);
+        }
+        format!("{} ({}) {answer}", peer.name, printable(peer.url.as_bytes()))
     };
     let answers = Vec::from_iter(local.peers.iter().map(answer));
     (!answers.is_empty()).then(|| format!("At their peer ports, {}", answers.join("; ")))
@@ -25,7 +32,7 @@ pub(super) fn describe(local: &HostMember) -> Option<String> {
 
 /// Why it cannot join, if its peers show that.
 pub(super) fn cause(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
-    unformed(local).or_else(|| blocked(cluster, local))
+    unformed(local).or_else(|| moved(local)).or_else(|| blocked(cluster, local))
 }
 
 fn unformed(local: &HostMember) -> Option<Fault> {
@@ -43,6 +50,28 @@ fn unformed(local: &HostMember) -> Option<Fault> {
         place.text
     );
     Some(Fault::of_unformed_cluster().fix(fix))
+}
+
+/// One side of each pair can still dial the other, unless both have moved.
+fn moved(local: &HostMember) -> Option<Fault> {
+    let table = &local.examined.identity;
+    let stored = &table.data.as_ref()?.peer_urls;
+    let peer = local.peers.iter().find(|peer| peer.moved_to.is_some())?;
+    if table.working_peer_urls() == stored || local.peers.iter().any(|it| it.port == Port::Open) {
+        return None;
+    }
+    let evidence = format!(
+        "Its data has {} for itself, and {} for {}. Its settings have {} and {}",
+        stored.join(","),
+        peer.url,
+        peer.name,
+        table.settings.peer_urls.join(","),
+        peer.moved_to.as_ref()?
+    );
+    let fault = Fault::new(MOVED, "the members have moved, and still dial each other's old addresses")
+        .evidence(printable(evidence.as_bytes()))
+        .fix("A member with data ignores --initial-cluster. Give the hosts their old addresses and peer listeners back, and then move one member at a time.");
+    Some(Fault { next: Next::Nothing, ..fault })
 }
 
 /// A host that is up refuses connections to a closed port, so silence there is a firewall's.

@@ -6,7 +6,7 @@ use quorate_host::examination::{Deleted, Fault, Lockout, RESTARTS, VOLATILE_DATA
 use super::fix::{
     FOREIGN_PEERS, SEPARATE_CLUSTERS, about, advise, describe, lesser, peer_endpoint,
 };
-use super::{down, peers};
+use super::{down, identity, peers};
 use crate::findings::quorum::public_endpoint;
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Nature, Remedy, Severity};
@@ -33,6 +33,7 @@ pub(super) fn findings(
         (.., Some(lockout)) if lockout.is_shared || cluster.members.is_empty() => {
             return vec![locked(cluster, local, lockout)];
         }
+        _ if found.identity.data_owner().is_some() => return down::findings(cluster, local),
         // With named endpoints, it may be serving at others.
         (Sighting::Silent, ..) if !is_cluster_named => return down::findings(cluster, local),
         (Sighting::Silent | Sighting::Unclear, ..) => return Vec::new(),
@@ -49,11 +50,10 @@ pub(super) fn findings(
         let severity = if address.is_public { Severity::Info } else { Severity::Warning };
         Finding { severity, ..finding.evidence(evidence.trim_end_matches(['.', ' '])) }
     }));
-    findings.extend(
-        separate(cluster, local)
-            .or_else(|| expected_elsewhere(cluster, local))
-            .or_else(|| unregistered(cluster, local)),
-    );
+    match separate(cluster, local).or_else(|| expected_elsewhere(cluster, local)) {
+        Some(separation) => findings.push(separation),
+        None => findings.extend(identity::findings(cluster, local)),
+    }
     findings
 }
 
@@ -282,33 +282,5 @@ fn expected_elsewhere(cluster: &ClusterSnapshot, local: &HostMember) -> Option<F
             .evidence(down::cite(cluster, quote))
             .advice(advice)
             .steps(cluster, join, [rejoin]),
-    )
-}
-
-/// A member works with an outdated peer URL, over the connections that it opens itself. But no new member can join it.
-fn unregistered(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
-    let listed = cluster
-        .member(local.id?)
-        .filter(|it| local.has_moved && !cluster.has_stale_peer_url(it))?;
-    let peer_urls = local.examined.peer_urls.clone();
-    let severity = if cluster.members.len() > 1 { Severity::Warning } else { Severity::Info };
-    Some(
-        about(
-            local,
-            "peer-url",
-            severity,
-            " has moved, but is still registered at its old peer URL",
-        )
-        .evidence(format!(
-            "{} is unreachable, and its settings have {}",
-            listed.peer_urls.join(","),
-            peer_urls.join(",")
-        ))
-        .advice("Register the new URL. Until then, no member can be added or replaced.")
-        .remedy(Remedy::by_plan(
-            cluster,
-            "register it",
-            Operation::UpdatePeerUrls { member: listed.id, peer_urls },
-        )),
     )
 }

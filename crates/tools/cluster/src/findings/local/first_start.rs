@@ -1,0 +1,243 @@
+//! What a member that has never served needs for its first start. It has nothing to lose, so an edit replaces a recovery.
+//!
+//! The server derives its cluster's ID from `--initial-cluster` once, and keeps that in its data. So after a start with a
+//! wrong list, the edit counts only without that data.
+
+use quorate_advice::Title;
+use quorate_advice::text::printable;
+use quorate_host::examination::settings::{INITIAL_CLUSTER, join_entries};
+use quorate_host::examination::{DAMAGED, Entry, Examined, Fault, Next, PEER_URLS, Socket};
+use quorate_observe::{ClusterSnapshot, HostMember, MemberState, PeerAnswer, Reach};
+
+use crate::findings::Finding;
+use crate::findings::step;
+
+pub(super) const FIRST_START: &str = "first-start";
+const STATE: &str = "initial-cluster-state";
+
+type List = Vec<(String, String)>;
+type Edits = Vec<(&'static str, String)>;
+
+/// `None` if it has data to lose, or if nothing shows that its first start cannot work.
+pub(super) fn fault(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    if !found.is_data_missing && found.identity.unused_dirs.is_empty() {
+        return None;
+    }
+    if !cluster.members.is_empty() {
+        return joining(cluster, local);
+    }
+    if local.peers.iter().any(|peer| peer.has_formed == Some(true)) {
+        return None;
+    }
+    torn(found).or_else(|| founding(cluster, local)).or_else(|| stale_data(found))
+}
+
+/// For a cluster that has formed, and expects it.
+fn joining(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let own = found.identity.listed.as_ref().filter(|own| own.client_urls.is_empty())?;
+    let is_foreign = local.stored_ids.is_some_and(|(id, _)| cluster.cluster_id.last() != Some(&id));
+    // `rejoin` replaces foreign data by itself, and also registers the right URL in place of a mistyped one.
+    let can_rejoin = cluster.reachability().quorum == Reach::Working;
+    let is_dialled_elsewhere = found.identity.socket(&own.peer_urls) > Some(Socket::Forwarded)
+        && !own.shares_peer_url(&found.peer_urls);
+    if (is_foreign && can_rejoin) || is_dialled_elsewhere {
+        return None;
+    }
+    let wanted = wanted_list(cluster, local, own);
+    let mut edits = edits_for(found, own, &wanted);
+    if edits.is_empty() {
+        return None;
+    }
+    if !found.joins {
+        edits.push((STATE, "existing".to_owned()));
+    }
+    let evidence =
+        differences(("its settings have", &found.initial_cluster), ("the cluster has", &wanted));
+    let cause = "its settings differ from the cluster's member list";
+    Some(with_edits(Fault::new(FIRST_START, cause).evidence(evidence), found, &edits, is_foreign))
+}
+
+/// The cluster's members as `--initial-cluster` has them. The server compares only their URLs.
+fn wanted_list(cluster: &ClusterSnapshot, local: &HostMember, own: &Entry) -> List {
+    let mut list = Vec::new();
+    for member in &cluster.members {
+        let name = if Some(member.id.0) == own.id {
+            local.examined.name.clone()
+        } else if member.state == MemberState::NeverStarted || member.name == local.examined.name {
+            member.id.to_string()
+        } else {
+            member.name.clone()
+        };
+        list.extend(member.peer_urls.iter().map(|url| (name.clone(), url.clone())));
+    }
+    list.sort();
+    list
+}
+
+/// The edits with which a member without data is accepted as `own` in `wanted`.
+fn edits_for(found: &Examined, own: &Entry, wanted: &List) -> Edits {
+    let mut edits = Vec::new();
+    let names_itself =
+        |(name, url): &(String, String)| *name == found.name && own.peer_urls.contains(url);
+    let has_urls = urls(&found.initial_cluster) == urls(wanted);
+    if !has_urls || !found.initial_cluster.iter().any(names_itself) {
+        edits.push((INITIAL_CLUSTER, join_entries(wanted)));
+    }
+    if !own.shares_peer_url(&found.peer_urls) {
+        edits.push((PEER_URLS, own.peer_urls.join(",")));
+    }
+    edits
+}
+
+/// The edits with which the cluster that lists it accepts it without data.
+pub(super) fn edits_to_join(cluster: &ClusterSnapshot, local: &HostMember) -> Edits {
+    let found = &local.examined;
+    let listed = found.identity.listed.iter();
+    let mut edits = Vec::from_iter(
+        listed.flat_map(|own| edits_for(found, own, &wanted_list(cluster, local, own))),
+    );
+    edits.push((STATE, "existing".to_owned()));
+    edits
+}
+
+/// For members that wait for each other with different lists. The list whose members respond is the right one.
+fn founding(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let own = &found.initial_cluster;
+    let waiting = local.peers.iter().filter(|peer| peer.has_formed == Some(false));
+    let differs = |peer: &&PeerAnswer| !own.is_empty() && urls(&peer.members) != urls(own);
+    let Some(peer) = waiting.clone().find(differs) else { return other_token(cluster, local) };
+    let responds = |url: &String| {
+        cluster.audit.ports.identities.contains_key(url) || found.peer_urls.contains(url)
+    };
+    let n_responding = |list: &List| list.iter().filter(|(_, url)| responds(url)).count();
+    let theirs = format!("{} has", peer.name);
+    let fault =
+        Fault::new(FIRST_START, format!("it and {} have different lists of founders", peer.name))
+            .evidence(differences(("its settings have", own), (&theirs, &peer.members)));
+    let n_agreeing = waiting.filter(|other| urls(&other.members) == urls(&peer.members)).count();
+    let has_this_member =
+        peer.members.iter().any(|(name, url)| *name == found.name && found.peer_urls.contains(url));
+    let is_theirs_better = (n_responding(&peer.members), n_agreeing) > (n_responding(own), 1);
+    if has_this_member && is_theirs_better {
+        let edits = [(INITIAL_CLUSTER, join_entries(&peer.members))];
+        return Some(with_edits(fault, found, &edits, true));
+    }
+    let fix = if n_responding(own) > n_responding(&peer.members) {
+        format!("Correct --{INITIAL_CLUSTER} on the host of {}, and run `doctor` there.", peer.name)
+    } else {
+        format!(
+            "Correct --{INITIAL_CLUSTER} on the host that has the wrong one, and run `doctor` there."
+        )
+    };
+    stale_data(found).or(Some(Fault { next: Next::Nothing, ..fault.fix(fix) }))
+}
+
+/// With equal lists, only the token can give two founders different cluster IDs.
+fn other_token(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let (own_id, _) = local.stored_ids.filter(|_| stale_data(found).is_none())?;
+    let id_of = |peer: &PeerAnswer| cluster.audit.ports.identities.get(&peer.url)?.cluster_id;
+    let mut waiting = local.peers.iter().filter(|peer| peer.has_formed == Some(false));
+    let peer = waiting.find(|peer| id_of(peer).is_some_and(|id| id != own_id))?;
+    let place = found.places.get("initial-cluster-token");
+    let fix = format!(
+        "Give {} in {} the value that {} has. {}",
+        place.form.name("initial-cluster-token"),
+        place.text,
+        peer.name,
+        set_aside(found)
+    );
+    let fault = Fault::new(
+        FIRST_START,
+        format!("it and {} were first started with different tokens", peer.name),
+    );
+    Some(Fault { next: Next::Edit("initial-cluster-token".to_owned()), ..fault.fix(fix) })
+}
+
+/// Its settings were corrected after its first start.
+fn stale_data(found: &Examined) -> Option<Fault> {
+    let table = &found.identity;
+    let entries = table.data.iter().chain(&table.others);
+    let stored =
+        entries.flat_map(|it| it.peer_urls.iter().map(|url| (it.name.clone(), url.clone())));
+    let stored = List::from_iter(stored);
+    let own = &found.initial_cluster;
+    if found.joins || stored.is_empty() || own.is_empty() || urls(&stored) == urls(own) {
+        return None;
+    }
+    let fault = Fault::new(FIRST_START, "it keeps the list of founders from its first start")
+        .evidence(differences(("its settings have", own), ("its data has", &stored)));
+    Some(with_edits(fault, found, &[], true))
+}
+
+fn torn(found: &Examined) -> Option<Fault> {
+    let damage = found.cause.as_ref().filter(|cause| cause.id == DAMAGED)?;
+    let fault =
+        Fault::new(FIRST_START, "its first start was interrupted").evidence(&damage.evidence);
+    Some(with_edits(fault, found, &[], true))
+}
+
+fn with_edits(
+    fault: Fault,
+    found: &Examined,
+    edits: &[(&str, String)],
+    clears_data: bool,
+) -> Fault {
+    let aside = if clears_data { set_aside(found) } else { String::new() };
+    let fix = format!("{aside} {}", found.places.edits(edits));
+    let setting = edits.first().map_or(INITIAL_CLUSTER, |(name, _)| name);
+    Fault { next: Next::Edit(setting.to_owned()), ..fault.fix(fix.trim()) }
+}
+
+/// Empty if it has no data.
+fn set_aside(found: &Examined) -> String {
+    let dirs =
+        Vec::from_iter(found.identity.unused_dirs.iter().map(|dir| dir.display().to_string()));
+    if dirs.is_empty() {
+        return String::new();
+    }
+    format!("It has stored no keys. Stop it, and move {} aside.", dirs.join(" and "))
+}
+
+/// A member that has lost its disk looks like a new one, and only the operator knows which it is.
+pub(super) fn or_restore(
+    cluster: &ClusterSnapshot,
+    local: &HostMember,
+    finding: Finding,
+) -> Finding {
+    if !cluster.members.is_empty() {
+        return finding;
+    }
+    let title = Title::when("the cluster has had keys", "restore them instead");
+    finding.steps(cluster, title, [step::recover(cluster, Some(local), &[])])
+}
+
+fn urls(list: &List) -> Vec<&String> {
+    let mut urls = Vec::from_iter(list.iter().map(|(_, url)| url));
+    urls.sort();
+    urls
+}
+
+/// The entries that only one of two lists has, such as `Its settings have m2=URL, and the cluster has m2=URL`.
+fn differences((first, one): (&str, &List), (second, other): (&str, &List)) -> String {
+    let only = |list: &List, rest: &List| {
+        let mut entries = list.clone();
+        entries.retain(|(_, url)| !urls(rest).contains(&url));
+        if entries.is_empty() {
+            "no more".to_owned()
+        } else {
+            printable(join_entries(&entries).as_bytes())
+        }
+    };
+    if urls(one) == urls(other) {
+        return String::new();
+    }
+    format!(
+        "Besides the entries in common, {first} {}, and {second} {}",
+        only(one, other),
+        only(other, one)
+    )
+}

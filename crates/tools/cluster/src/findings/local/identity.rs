@@ -1,0 +1,142 @@
+//! Disagreements between the sources of a member's [`Identity`], once it has data. Each names the source to change.
+
+use quorate_advice::text::printable;
+use quorate_host::examination::{
+    CLIENT_LISTENERS, CLIENT_URLS, Fault, Identity, Next, PEER_LISTENERS, Socket, Weight,
+    listening_at,
+};
+use quorate_net::{MemberUrl, is_loopback};
+use quorate_observe::{ClusterSnapshot, HostMember, Reach};
+
+use super::fix::{about, lesser};
+use crate::findings::step::has_peers;
+use crate::findings::{Finding, Nature, Remedy, Severity};
+use crate::plan::Operation;
+
+const DEFAULT_CLIENT_PORT: u16 = 2379;
+
+fn list(urls: &[String]) -> String {
+    printable(urls.join(",").as_bytes())
+}
+
+/// Two servers with one ID disturb each other, so it must not keep running.
+pub(super) fn borrowed_data(local: &HostMember) -> Option<Fault> {
+    let table = &local.examined.identity;
+    let owner = table.data_owner()?;
+    let evidence = format!(
+        "Its data is that of the member at {}, and its settings have {}",
+        list(&owner.peer_urls),
+        list(&table.settings.peer_urls)
+    );
+    let fault = Fault::new("borrowed-data", "it has another member's data")
+        .evidence(evidence)
+        .fix("That happens when a disk or a virtual machine is cloned. If `--data-dir` is wrong, correct only that.");
+    Some(Fault { next: Next::Replace, ..fault })
+}
+
+/// For a member that runs.
+pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Finding> {
+    let peers = unregistered(cluster, local).or_else(|| {
+        let fault = closed_peer_url(cluster, local)?;
+        Some(Finding { nature: Nature::Cause, ..lesser(cluster, local, &fault) })
+    });
+    let clients = closed_client_url(cluster, local).map(|fault| lesser(cluster, local, &fault));
+    peers.into_iter().chain(clients).collect()
+}
+
+/// A member works with an outdated peer URL, over the connections that it opens itself. But no new member can join it.
+fn unregistered(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
+    let listed = cluster.member(local.id?).filter(|_| local.has_moved)?;
+    let table = &local.examined.identity;
+    // A listener alone may be mistyped, and is put back as easily as a URL is registered.
+    let is_meant = table.has_peer_url_setting || !is_dead_end(table, &listed.peer_urls);
+    if !is_meant || cluster.reachability().quorum != Reach::Working {
+        return None;
+    }
+    let peer_urls = local.examined.peer_urls.clone();
+    let severity = if cluster.members.len() > 1 { Severity::Warning } else { Severity::Info };
+    let title = " has moved, but is still registered at its old peer URL";
+    let finding = about(local, "peer-url", severity, title)
+        .evidence(format!(
+            "{} is unreachable, and its settings have {}",
+            list(&listed.peer_urls),
+            list(&peer_urls)
+        ))
+        .advice("Register the new URL. Until then, no member can be added or replaced.")
+        .remedy(Remedy::by_plan(
+            cluster,
+            "register it",
+            Operation::UpdatePeerUrls { member: listed.id, peer_urls },
+        ));
+    Some(Finding { nature: Nature::Cause, ..finding })
+}
+
+fn is_dead_end(table: &Identity, urls: &[String]) -> bool {
+    table.socket(urls).is_some_and(Socket::is_dead_end)
+}
+
+/// This host has the address at which its peers dial it, so it can listen there without any change of the cluster.
+pub(super) fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let table = &found.identity;
+    let registered = &table.registered()?.peer_urls;
+    // The loopback URL of a package's first start is registered anew instead.
+    let is_default =
+        registered.iter().all(|url| is_loopback(url)) && table.working_peer_urls() != registered;
+    let url = registered.first().filter(|_| is_dead_end(table, registered) && !is_default)?;
+    let value = listening_at(&table.peer_listeners, url);
+    let fault = Fault::new(PEER_LISTENERS, "it does not listen at its peer URL")
+        .evidence(format!(
+            "It is registered at {}, and listens at {}",
+            list(registered),
+            list(&table.peer_listeners)
+        ))
+        .fix(found.places.edits(&[(PEER_LISTENERS, value)]));
+    let weight = if has_peers(cluster, found) { Weight::Warning } else { Weight::Note };
+    Some(Fault { next: Next::Edit(PEER_LISTENERS.to_owned()), weight, ..fault })
+}
+
+/// Clients that follow the member list dial the advertised URL.
+fn closed_client_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let table = &found.identity;
+    let advertised = &table.settings.client_urls;
+    let remote = Vec::from_iter(advertised.iter().filter(|url| !is_loopback(url)).cloned());
+    let url = remote.first().filter(|_| is_dead_end(table, &remote))?;
+    let (setting, value) = match advertised_instead(cluster, local, url) {
+        Some(right) => {
+            let corrected = advertised.iter().map(|old| if old == url { &right } else { old });
+            (CLIENT_URLS, Vec::from_iter(corrected.cloned()).join(","))
+        }
+        None => (CLIENT_LISTENERS, listening_at(&table.client_listeners, url)),
+    };
+    let fault =
+        Fault::new(CLIENT_LISTENERS, "it does not listen at the URL that it advertises to clients")
+            .evidence(format!(
+                "It advertises {}, and listens at {}",
+                list(advertised),
+                list(&table.client_listeners)
+            ))
+            .fix(found.places.edits(&[(setting, value)]));
+    // The only member's clients are told its address, and may all be on its host.
+    let weight = if has_peers(cluster, found) { Weight::Warning } else { Weight::Note };
+    Some(Fault { next: Next::Edit(setting.to_owned()), weight, ..fault })
+}
+
+/// The URL of its listener at that address, if that has the same port, or the port that the other members advertise.
+fn advertised_instead(cluster: &ClusterSnapshot, local: &HostMember, url: &str) -> Option<String> {
+    let wrong = MemberUrl::new(url);
+    let others = cluster.members.iter().filter(|it| Some(it.id) != local.id);
+    let urls = others.flat_map(|other| &other.client_urls);
+    let mut usual = Vec::from_iter(urls.filter_map(|url| MemberUrl::new(url).port));
+    if usual.is_empty() {
+        usual.push(DEFAULT_CLIENT_PORT);
+    }
+    let listeners = &local.examined.identity.client_listeners;
+    listeners.iter().find_map(|listener| {
+        let (scheme, host, port) = MemberUrl::new(listener).http_parts()?;
+        let is_there = host == wrong.host || quorate_net::is_wildcard(listener);
+        let is_right = Some(port) == wrong.port || usual.contains(&port);
+        (is_there && is_right).then(|| format!("{scheme}://{}:{port}", wrong.host))
+    })
+}

@@ -1,0 +1,168 @@
+//! Seeded mistakes in a member's settings, addresses and files. The operator follows the advice literally, and the driver
+//! accepts no round that repeats an earlier one.
+
+use testbed::Version::{V3_5_37, V3_6_18, V3_7_4};
+use testbed::hosts::Layout::Systemd;
+use testbed::reference;
+
+use super::site::Hosts;
+use crate::generated::{Random, setting};
+use crate::journey::Person;
+
+const ROUNDS_MAX: usize = 3;
+
+/// `put` sets a variable of the member, and `$new` is a port that it has not had.
+const PRELUDE: &str = "conf=/etc/default/etcd data=/var/lib/etcd/default/member
+put() { sed -i \"/^ETCD_$1=/d\" $conf; echo \"ETCD_$1=$2\" >> $conf; }";
+
+const START: &str = "systemctl reset-failed 'etcd*'; systemctl start --no-block etcd; sleep 3";
+
+/// Each needs a step by itself.
+const HARMFUL: [&str; 13] = [
+    "put LISTEN_PEER_URLS https://$ip:$new",
+    "put LISTEN_PEER_URLS https://127.0.0.1:2380",
+    "put LISTEN_PEER_URLS https://$ip:$new; put INITIAL_ADVERTISE_PEER_URLS https://$ip:$new",
+    "put ADVERTISE_CLIENT_URLS https://$ip:2397",
+    "put ADVERTISE_CLIENT_URLS http://$ip:2379",
+    "put LISTEN_CLIENT_URLS https://127.0.0.1:2379",
+    "put LISTEN_CLIENT_URLS https://0.0.0.0:2379,https://127.0.0.1:2379",
+    "rm -rf $data",
+    "rm -rf $data/wal",
+    "[ ! -e $data ] || dd if=/dev/zero of=$data/snap/db bs=4096 count=2 conv=notrunc status=none",
+    "chown -R root: ${data%/*}",
+    "chown root: /etc/etcd/pki/server.key",
+    "rm -rf $data; cp -a /mnt/shared/clone $data; chown -R etcd: $data",
+];
+
+/// The server ignores these while it has data.
+const LATENT: [&str; 3] = [
+    "put INITIAL_CLUSTER $(hostname)=https://$ip:$new",
+    "put INITIAL_ADVERTISE_PEER_URLS https://$ip:$new",
+    "put INITIAL_CLUSTER_TOKEN other",
+];
+
+/// Makes the edits and moves the directories that the advice names. Returns whether it names any.
+fn obey(site: &mut Hosts, host: &str, advice: &str) -> bool {
+    let mut script = String::new();
+    if let Some((_, rest)) = advice.split_once("Stop it, and move ") {
+        let (dir, _) = rest.split_once(" aside").unwrap();
+        script += &format!("systemctl stop etcd; mv {dir} $(mktemp -d)\n");
+    }
+    if let Some((_, rest)) = advice.split_once("Set ETCD_") {
+        let (assignments, _) = rest.split_once(" in /etc/default/etcd").unwrap();
+        for assignment in assignments.split(" and ETCD_") {
+            let (name, value) = assignment.split_once('=').unwrap();
+            script += &format!("put {name} '{value}'\n");
+        }
+    }
+    let at = site.lab.hosts.iter().position(|it| it.name == host).unwrap();
+    site.on(at, &format!("{PRELUDE}\n{script}"));
+    !script.is_empty()
+}
+
+fn literal_person() -> Person<Hosts> {
+    Person { obeys: Some(obey), rounds_max: ROUNDS_MAX, ..Person::default() }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_advice_repairs_one_or_two_mistakes() {
+    let first = setting("QUORATE_TEST_SEED", 0);
+    for seed in first..first + setting("QUORATE_TEST_SEEDS", 6) {
+        let mut random = Random(seed);
+        let version = random.pick(&[V3_5_37, V3_6_18, V3_7_4]);
+        // Consecutive seeds try every mistake.
+        let mistake = HARMFUL[seed as usize % HARMFUL.len()];
+        let beside = random.pick(&[&[""; 3][..], &HARMFUL, &LATENT].concat());
+        println!("seed {seed}: {version:?}\n{beside}\n{mistake}");
+        let mut site = Hosts::start(Systemd, reference(version, "etcd"), 3);
+        site.on(1, "cp -a /var/lib/etcd/default/member /mnt/shared/clone");
+        site.on(
+            0,
+            &format!(
+                "{PRELUDE}\nsystemctl stop etcd\nnew=2390; {beside}\nnew=2391; {mistake}\n{START}"
+            ),
+        );
+        site.travel(literal_person());
+    }
+}
+
+/// Deletes every member's data, makes a mistake on the first host, and starts the first `n_started` members.
+fn found_with(mistake: &str, n_started: usize) -> Hosts {
+    let mut site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 3);
+    site.keys.clear();
+    site.on_all("systemctl kill -s KILL etcd; systemctl stop etcd; rm -r /var/lib/etcd/default");
+    site.on(0, &format!("{PRELUDE}\n{mistake}"));
+    for at in (0..n_started).rev() {
+        site.on(at, START);
+    }
+    site
+}
+
+#[test]
+#[ignore = "long"]
+fn a_founders_settings_disagree_with_each_other() {
+    for mistake in [
+        "put NAME node9",
+        "put INITIAL_ADVERTISE_PEER_URLS https://$ip:2830",
+        "sed -i \"/INITIAL_CLUSTER=/s/$ip:2380/$ip:2830/\" $conf",
+    ] {
+        let mut site = found_with(mistake, 3);
+        assert!(!site.assert_shows(0, &["Set ETCD_"]).contains("quorate rejoin"));
+        site.travel(literal_person());
+    }
+}
+
+/// The third member has yet to start, so no cluster has formed.
+#[test]
+#[ignore = "long"]
+fn a_wrong_line_in_the_list_of_founders_is_edited_and_not_recovered() {
+    let mut site = found_with("sed -i '/INITIAL_CLUSTER=/s/2380\"/2830\"/' $conf", 2);
+    let both_values = ["different lists of founders", ":2830", &site.lab.hosts[2].peer_url()];
+    site.assert_shows(0, &both_values);
+    site.on(0, "sed -i s/2830/2380/ /etc/default/etcd; systemctl restart --no-block etcd; sleep 3");
+    let report = site.assert_shows(0, &["keeps the list of founders", "It has stored no keys"]);
+    obey(&mut site, "node1", &report);
+    site.on(0, START);
+    site.lab.write_keys(0, 1).unwrap();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_database_is_torn_at_the_first_start() {
+    let mut site = Hosts::start(Systemd, reference(V3_6_18, "etcd"), 1);
+    site.keys.clear();
+    let tear = "systemctl stop etcd; rm -r $data/wal; head -c 16384 /dev/zero > $data/snap/db";
+    site.on(0, &format!("{PRELUDE}\n{tear}\n{START}"));
+    site.assert_shows(0, &["its first start was interrupted"]);
+    site.travel(literal_person());
+}
+
+/// The operator has moved the member's settings to another port, and then the other hosts are lost.
+#[test]
+#[ignore = "long"]
+fn a_recovery_registers_the_url_at_which_the_member_listens() {
+    let mut site = Hosts::start(Systemd, reference(V3_6_18, "etcd"), 3);
+    site.on(0, "systemctl stop etcd");
+    site.lose_two();
+    site.on(0, &format!("{PRELUDE}\nnew=2390; {}\n{START}\nquorate recover --yes", HARMFUL[2]));
+    let members = site.lab.etcdctl(0, &["member", "list"]).unwrap();
+    assert!(members.contains(":2390"), "{members}");
+    assert_eq!(site.lab.missing_keys(0, &site.keys).unwrap(), [""; 0]);
+}
+
+#[test]
+#[ignore = "long"]
+fn all_members_have_moved_at_once() {
+    let mut site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 3);
+    site.on_all(
+        "systemctl kill -s KILL etcd; systemctl stop etcd; sed -i s/2380/2390/g /etc/default/etcd",
+    );
+    site.on_all(START);
+    let report = site.assert_shows(0, &["still dial each other's old addresses", ":2380", ":2390"]);
+    assert!(!report.contains("a firewall blocks its"));
+    site.on_all("sed -i s/2390/2380/g /etc/default/etcd; systemctl restart --no-block etcd");
+    site.lab.wait_for_voters(&[0, 1, 2]).unwrap();
+    site.keys.extend(site.lab.write_keys(0, 1).unwrap());
+    assert_eq!(site.lab.missing_keys(2, &site.keys).unwrap(), [""; 0]);
+}
