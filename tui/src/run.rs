@@ -115,6 +115,7 @@ pub async fn run(
     let recorder = FlushOnDrop(auditor.collector().recorder().clone());
     if let Some((path, limit)) = &record {
         recorder.0.write_to(path, *limit)?;
+        files::give_to_sudo_user(path);
     }
     let mut snapshots = auditor.collector().snapshots();
     let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);

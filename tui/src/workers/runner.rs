@@ -2,6 +2,7 @@
 //!
 //! The audit log is permanent. An action's journal stays on disk only if the action is left unfinished.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::Timestamp;
@@ -13,6 +14,7 @@ use tokio::sync::{mpsc, watch};
 use super::past::{self, PlannedWrites};
 use crate::actions::{Audit, AuditLine, Head, Journal, LoggedState};
 use crate::app::{Message, Mode, World};
+use crate::files::give_to_sudo_user;
 use crate::past::{NOTHING_WRITTEN, resume_command};
 
 /// Capacity of the progress queue.
@@ -146,6 +148,9 @@ impl Runner {
         tokio::spawn(async move {
             while let Some(progress) = reports.recv().await {
                 audit_writer.note(&progress);
+                if let Some(file) = saved_snapshot(&audit_writer.plan, &progress) {
+                    give_to_sudo_user(file);
+                }
                 let _ = to_app.send(Message::Operation { id, progress }).await;
             }
         });
@@ -209,6 +214,15 @@ impl RecordSink {
         self.recorder.act(&record);
         let _ = self.to_app.send(Message::ActionEnded(Box::new(record))).await;
     }
+}
+
+/// The file that a step has just completed. After a failure, the path may name somebody else's file.
+fn saved_snapshot<'a>(plan: &'a Plan, progress: &Progress) -> Option<&'a Path> {
+    let Progress::Done { step, .. } = progress else { return None };
+    let plan::Action::SaveSnapshot { file, .. } = &plan.steps.get(*step)?.action else {
+        return None;
+    };
+    Some(file.as_path())
 }
 
 fn restore_record(plan: Plan, began: Timestamp, result: Result<String, String>) -> AuditRecord {
@@ -322,6 +336,16 @@ mod tests {
     use super::*;
     use crate::app::Settings;
     use crate::style::{Appearance, Colours, ThemeName};
+
+    #[test]
+    fn only_a_completed_snapshot_is_given_away() {
+        let save = plan::Operation::SaveSnapshot { file: "new.db".into(), member: None };
+        let plan = plan::plan(&samples::healthy(), &save);
+        let done = Progress::Done { step: 0, text: String::new(), revision: None };
+        assert_eq!(saved_snapshot(&plan, &done), Some(Path::new("new.db")));
+        let failed = Progress::Stopped { step: 0, reason: "the file exists".into() };
+        assert_eq!(saved_snapshot(&plan, &failed), None);
+    }
 
     #[tokio::test]
     async fn a_plan_that_cannot_start_fails_at_its_first_step() {

@@ -1,5 +1,6 @@
 //! Whatever the umask, no other account can read a file that the dashboard or its editor writes.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -55,4 +56,21 @@ fn every_file_is_private() {
     }
     assert_eq!(find(&scene.path("tmp"), &[]).trim(), "");
     assert_eq!(find(scene.home(), &["!", "-name", "tmp", "-perm", "/077"]).trim(), "");
+}
+
+/// Only root can give a file away. For anybody else, the variables must change nothing.
+#[test]
+fn snapshots_and_recordings_belong_to_the_user_of_sudo() {
+    let scene = Scene::new(Cluster::start(1), 120, 44);
+    scene.type_line("export SUDO_UID=1234 SUDO_GID=1234");
+    scene.connect("--write --record recording.gz");
+    scene.wait_for("WRITE");
+    scene.type_line(":snapshot snapshot.db");
+    confirm(&scene);
+    wait_for_end(&scene);
+    let own = rustix::process::geteuid();
+    let expected = if own.is_root() { 1234 } else { own.as_raw() };
+    for name in ["recording.gz", "snapshot.db"] {
+        assert_eq!(scene.path(name).metadata().expect(name).uid(), expected, "{name}");
+    }
 }
