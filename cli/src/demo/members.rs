@@ -17,8 +17,7 @@ use super::server::Server;
 use super::variables;
 
 pub const N_MEMBERS: usize = 3;
-/// Small enough to fill up during the demo, and to do so within one WAL segment of 64 MB. Without fsync, Quorate's server starts
-/// no second segment, and the wizard takes a full last segment for a damaged log.
+/// Small enough to fill up during the demo.
 const QUOTA_BYTES: u64 = 48 << 20;
 /// Below the ephemeral range. Otherwise a client that retries a stopped member could be assigned that member's port.
 const PORTS: Range<u16> = 12_000..22_000;
@@ -95,10 +94,6 @@ impl Cluster {
                 "--initial-cluster-state=new".to_owned(),
                 format!("--quota-backend-bytes={QUOTA_BYTES}"),
             ]);
-            // The data is disposable. A slow disk would degrade the cluster, and the syncs would slow a real member on this host.
-            if server.can_skip_fsync() {
-                command.arg("--unsafe-no-fsync=true");
-            }
             let process = Process::start(&name, command, dir)?;
             let client = Client::connect(Config::new([url])).await?;
             members.push(Member { name, url: url.clone(), data_dir, client, process });

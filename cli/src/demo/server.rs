@@ -17,7 +17,6 @@ const MINORS: RangeInclusive<u32> = 4..=7;
 
 pub struct Server {
     pub path: PathBuf,
-    minor: u32,
 }
 
 impl Server {
@@ -38,17 +37,12 @@ impl Server {
         // Quorate's server prints this line too.
         let version = printed.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         let version = version.unwrap_or_default();
-        let minor =
+        let minor: Option<u32> =
             version.strip_prefix("3.").and_then(|rest| rest.split('.').next()?.parse().ok());
         match minor {
-            Some(minor) if MINORS.contains(&minor) => Ok(Self { path, minor }),
+            Some(minor) if MINORS.contains(&minor) => Ok(Self { path }),
             _ => Err(unsupported(&path, &printable(version.as_bytes()))),
         }
-    }
-
-    /// Whether it can run with `--unsafe-no-fsync`. Early releases of etcd 3.4 lack the flag, or then lose writes when killed.
-    pub fn can_skip_fsync(&self) -> bool {
-        self.minor > 4
     }
 }
 

@@ -87,6 +87,9 @@ fn the_dashboard_turns_green_and_recovers_the_cluster() {
     real.configure(demo.arg("--disaster-when").arg(&trigger));
     let mut terminal = Terminal::run(&demo).unwrap();
     let mut shown = terminal.wait_for("healthy · 3 of 3 alive").unwrap();
+    // The FSYNC chart would be empty. This terminal is too small to show it.
+    let running = left_behind(temp_dir.path()).join("\n");
+    assert!(running.contains("--data-dir") && !running.contains("no-fsync"), "{running}");
     fs::write(&trigger, "").unwrap();
     visitor::recover(&mut terminal, |screen| shown += &screen.contents()).unwrap();
     shown += &terminal.wait_until("a healthy cluster", is_recovered).unwrap();
