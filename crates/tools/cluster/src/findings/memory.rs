@@ -1,6 +1,6 @@
 //! Keeps reporting a fault that comes and goes. The rules see one snapshot, and would call each pause healthy.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -28,12 +28,16 @@ const START_JITTER: SignedDuration = SignedDuration::from_secs(2);
 pub(crate) struct Memory {
     faults: Vec<Fault>,
     starts: BTreeMap<MemberId, Timestamp>,
+    /// The members that have refused connections, and have not responded since.
+    exited: BTreeSet<MemberId>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 enum Kind {
     /// The rules report this under several names, and only once it has lasted.
     Unresponsive(MemberId),
+    /// Counted when the member is back, so a host that is off adds nothing.
+    Restart(MemberId),
     Finding(FindingId),
 }
 
@@ -51,8 +55,8 @@ struct Fault {
 impl Memory {
     /// Adds the faults that have not ended to the report of the next snapshot.
     pub fn amend(&mut self, cluster: &ClusterSnapshot, report: &mut Report) {
-        self.note_restarts(cluster);
-        self.note_faults(cluster, report);
+        let restarted = self.note_restarts(cluster);
+        self.note_faults(cluster, report, &restarted);
         for fault in &self.faults {
             let Some(finding) = fault.finding(cluster, report) else { continue };
             report.passed.retain(|passed| passed.rule != finding.rule);
@@ -72,22 +76,38 @@ impl Memory {
         report.sort();
     }
 
-    /// A restart explains why its member was away, and what the cluster has shown meanwhile.
-    fn note_restarts(&mut self, cluster: &ClusterSnapshot) {
-        for member in &cluster.members {
-            let Some(&started) = member.started.known() else { continue };
-            let before = self.starts.insert(member.id, started);
-            if before.is_none_or(|before| started.duration_since(before) <= START_JITTER) {
-                continue;
+    /// A restart explains why its member was away, and what the cluster has shown meanwhile. Returns the members that
+    /// have just restarted.
+    fn note_restarts(&mut self, cluster: &ClusterSnapshot) -> Vec<MemberId> {
+        let restarted = cluster.members.iter().filter(|member| self.note_process(member));
+        let restarted = Vec::from_iter(restarted.map(|member| member.id));
+        self.faults.retain(|fault| restarted.is_empty() || !matches!(fault.kind, Kind::Finding(_)));
+        for fault in &mut self.faults {
+            if matches!(fault.kind, Kind::Unresponsive(id) if restarted.contains(&id)) {
+                fault.finding = None;
+                fault.episodes.clear();
             }
-            self.faults.retain(|fault| matches!(fault.kind, Kind::Unresponsive(_)));
-            let own = self.faults.iter_mut().filter(|it| it.kind == Kind::Unresponsive(member.id));
-            own.for_each(|fault| fault.finding = None);
         }
-        self.starts.retain(|id, _| cluster.members.is_empty() || cluster.member(*id).is_some());
+        let is_listed = |id: &MemberId| cluster.members.is_empty() || cluster.member(*id).is_some();
+        self.starts.retain(|id, _| is_listed(id));
+        self.exited.retain(is_listed);
+        restarted
     }
 
-    fn note_faults(&mut self, cluster: &ClusterSnapshot, report: &Report) {
+    /// Returns whether the member has a new process. Without metrics, only an exit shows that.
+    fn note_process(&mut self, member: &MemberSnapshot) -> bool {
+        if matches!(member.state, MemberState::Dead { .. }) {
+            self.exited.insert(member.id);
+        }
+        let is_back = member.state.is_reached() && self.exited.remove(&member.id);
+        let Some(&started) = member.started.known() else {
+            return is_back && !self.starts.contains_key(&member.id);
+        };
+        let before = self.starts.insert(member.id, started);
+        before.map_or(is_back, |before| started.duration_since(before) > START_JITTER)
+    }
+
+    fn note_faults(&mut self, cluster: &ClusterSnapshot, report: &Report, restarted: &[MemberId]) {
         let problems = || report.findings.iter().filter(|it| it.severity < Severity::Info);
         let unresponsive = cluster.members.iter().filter(|member| is_unresponsive(cluster, member));
         let unresponsive = unresponsive.map(|member| {
@@ -98,7 +118,8 @@ impl Memory {
         });
         let others =
             problems().filter(|it| stands_alone(it)).map(|it| (Kind::Finding(it.id()), Some(it)));
-        let present = Vec::from_iter(unresponsive.chain(others));
+        let restarts = restarted.iter().map(|id| (Kind::Restart(*id), None));
+        let present = Vec::from_iter(unresponsive.chain(others).chain(restarts));
         for (kind, _) in &present {
             if self.faults.iter().all(|fault| fault.kind != *kind) {
                 let episodes = VecDeque::new();
@@ -170,6 +191,15 @@ impl Fault {
         let last_seen = format!("last seen {}", ago(self.last_seen, cluster.at));
         let id = match self.kind {
             Kind::Unresponsive(id) => id,
+            Kind::Restart(id) => {
+                let title = format!("{} has restarted {}", cluster.member(id)?.label(), frequency?);
+                let finding = Finding::new(Rule::MemberUp, Severity::Warning, title)
+                    .about([id])
+                    .subject(format!("{id} restarting"))
+                    .evidence(format!("last restart {}", ago(self.last_seen, cluster.at)))
+                    .advice("If nobody restarted it, its log shows why it exits.");
+                return Some(finding.look_closer(cluster, id));
+            }
             Kind::Finding(_) => {
                 let last = self.finding.clone()?;
                 let title = format!("{} ({})", last.title, frequency?);
@@ -195,10 +225,12 @@ impl Fault {
         };
         let finding = match frequency {
             Some(frequency) => finding(format!("{name} keeps failing to respond: {frequency}"))
-                .advice("Check its host for swapping, a CPU limit and restarts, and the network path to it.")
+                .advice("Check its host for swapping and a CPU limit, and the network path to it.")
                 .look_closer(cluster, id),
-            None if is_settling && !is_reported => finding(format!("{name} has only just responded again"))
-                .advice("Wait a few seconds before you stop another member."),
+            None if is_settling && !is_reported => {
+                finding(format!("{name} has only just responded again"))
+                    .advice("Wait a few seconds before you stop another member.")
+            }
             None => return None,
         };
         Some(finding.evidence(last_seen).chart(Measure::Read))
@@ -211,7 +243,7 @@ mod tests {
     use crate::findings::{Thresholds, evaluate};
     use quorate_observe::{Value, samples};
 
-    /// The state and the first title in each second.
+    /// The state and the titles in each second.
     fn watch(
         seconds: i64,
         snapshot: impl Fn(i64) -> ClusterSnapshot,
@@ -222,7 +254,8 @@ mod tests {
             let cluster = ClusterSnapshot { at, ..snapshot(second) };
             let mut report = evaluate(&cluster, &Thresholds::default());
             memory.amend(&cluster, &mut report);
-            (report.state, report.findings.first().map(|it| it.title.clone()).unwrap_or_default())
+            let titles = Vec::from_iter(report.findings.iter().map(|it| it.title.as_str()));
+            (report.state, titles.join("; "))
         };
         (0..seconds).map(report).collect()
     }
@@ -247,7 +280,7 @@ mod tests {
                 120,
                 |second| if is_down(second) { with_third(HUNG) } else { samples::healthy() },
             );
-        assert_eq!(states[21].1, "n3 keeps failing to respond: 4 times in 21s");
+        assert!(states[21].1.starts_with("n3 keeps failing to respond: 4 times in 21s"));
         assert_eq!(first_healthy(&states), Some(54 + 30));
     }
 
@@ -271,13 +304,43 @@ mod tests {
         }
     }
 
+    /// `n3` restarts in the seconds 10 and 20, and from second 30 on is in `state`.
+    fn after_two_restarts(state: &MemberState, has_metrics: bool) -> Vec<(ClusterState, String)> {
+        watch(35, |second| {
+            let mut cluster = match second {
+                10 | 20 | 30 => with_third(MemberState::Dead { since: Duration::from_secs(1) }),
+                31.. if *state != MemberState::Healthy => with_third(state.clone()),
+                _ => samples::healthy(),
+            };
+            let third = &mut cluster.members[2];
+            if !has_metrics {
+                third.started = Value::unknown("no metrics");
+            } else if third.state.is_reached() {
+                let started = samples::moment() + SignedDuration::from_secs(second / 10 * 10);
+                third.started = Value::Known(started);
+            }
+            cluster
+        })
+    }
+
+    #[test]
+    fn restarts_do_not_count_as_failures_to_respond() {
+        let off = MemberState::Lost { since: Duration::from_secs(12) };
+        for has_metrics in [true, false] {
+            let states = after_two_restarts(&off, has_metrics);
+            assert!(states.iter().all(|(_, title)| !title.contains(" times in ")), "{states:?}");
+            let states = after_two_restarts(&MemberState::Healthy, has_metrics);
+            assert_eq!(states[31].1, "n3 has restarted 3 times in 20s");
+        }
+    }
+
     #[test]
     fn an_alarm_is_held_only_once_it_keeps_returning() {
         let states = watch(200, |second| {
             if [0, 20, 40].contains(&second) { samples::nospace() } else { samples::healthy() }
         });
         assert_eq!((first_healthy(&states), first_healthy(&states[20..])), (Some(1), Some(1)));
-        assert!(states[50].1.ends_with("(3 times in 50s)"), "{:?}", states[50]);
+        assert!(states[50].1.contains("(3 times in 50s)"), "{:?}", states[50]);
         assert_eq!(first_healthy(&states[40..]), Some(60));
     }
 }
