@@ -29,31 +29,51 @@ pub(super) fn width(ui: &Ui) -> usize {
     ui.width().max(40)
 }
 
-/// The report for stdout. If the first problem would scroll out of the terminal, the later ones get only their titles.
+/// How much of a report is printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Whole,
+    /// The later problems get only their titles.
+    FirstProblem,
+    /// The notes are also left out. The tally still counts them.
+    WithoutNotes,
+}
+
+/// The report for stdout. It is shortened if the first problem would scroll out of the terminal.
 pub(super) fn for_terminal(diagnosis: &Diagnosis<'_>, is_verbose: bool, ui: &Ui) -> String {
-    let whole = render(diagnosis, width(ui), is_verbose);
-    if is_verbose {
-        return whole;
-    }
-    let Some((columns, rows)) = ui.size() else { return whole };
-    let n_rows = whole.lines().map(|line| line.width().div_ceil(columns.into()).max(1));
-    if n_rows.sum::<usize>() < rows.into() {
-        whole
-    } else {
-        render_some(diagnosis, width(ui), false, 1)
+    match ui.size().filter(|_| !is_verbose) {
+        Some((columns, rows)) => fit(diagnosis, width(ui), columns.into(), rows.into()),
+        None => render(diagnosis, width(ui), is_verbose),
     }
 }
 
+fn fit(diagnosis: &Diagnosis<'_>, width: usize, columns: usize, rows: usize) -> String {
+    let n_rows =
+        |text: &str| text.lines().map(|line| line.width().div_ceil(columns).max(1)).sum::<usize>();
+    let whole = render(diagnosis, width, false);
+    if n_rows(&whole) < rows {
+        return whole;
+    }
+    let shorter = render_some(diagnosis, width, false, Extent::FirstProblem);
+    // The lines above the first problem may scroll out.
+    let from_problem = shorter.split_once("\n\n").map_or("", |(_, rest)| rest);
+    if diagnosis.exit_code == 0 || n_rows(from_problem) < rows {
+        return shorter;
+    }
+    render_some(diagnosis, width, false, Extent::WithoutNotes)
+}
+
 pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize, is_verbose: bool) -> String {
-    render_some(diagnosis, width, is_verbose, usize::MAX)
+    render_some(diagnosis, width, is_verbose, Extent::Whole)
 }
 
 fn render_some(
     diagnosis: &Diagnosis<'_>,
     width: usize,
     is_verbose: bool,
-    n_in_full: usize,
+    extent: Extent,
 ) -> String {
+    let n_in_full = if extent == Extent::Whole { usize::MAX } else { 1 };
     let (report, cluster) = (&diagnosis.report, diagnosis.cluster);
     let mut page = Page { lines: Vec::new(), width, is_verbose, printed: Vec::new() };
     page.paragraph(&format!("{}  ", diagnosis.verdict.to_uppercase()), &headline(diagnosis));
@@ -90,7 +110,7 @@ fn render_some(
         ),
         (true, _) => {}
         (false, true) => page.add_every_check(report),
-        (false, false) => page.add_remarks(diagnosis),
+        (false, false) => page.add_remarks(diagnosis, extent),
     }
     page.lines.join("\n")
 }
@@ -166,9 +186,6 @@ fn tally(diagnosis: &Diagnosis<'_>, is_verbose: bool) -> String {
 
 /// No warning, because another tool may take them.
 fn no_backup(diagnosis: &Diagnosis<'_>) -> Option<String> {
-    if diagnosis.exit_code != 0 {
-        return None;
-    }
     diagnosis.report.not_applicable.iter().find(|it| it.rule == Rule::Backup)?;
     let place = diagnosis.cluster.place();
     let is_here = match place.workload() {
@@ -225,7 +242,7 @@ impl Page {
 
     /// Lists the skipped checks that could change the verdict, and the titles of the notes. For a
     /// healthy cluster, the list is cut to `HEALTHY_LINES_MAX`.
-    fn add_remarks(&mut self, diagnosis: &Diagnosis<'_>) {
+    fn add_remarks(&mut self, diagnosis: &Diagnosis<'_>, extent: Extent) {
         let (report, is_healthy) = (&diagnosis.report, diagnosis.exit_code == 0);
         // A gap is a group of rules that could not run for the same cause. Those that a warning explains are left out.
         let failures = Vec::from_iter(
@@ -239,7 +256,8 @@ impl Page {
         });
         let notes = report.findings.iter().filter(|finding| finding.severity == Severity::Info);
         let notes = notes.map(|note| note.title.clone()).chain(no_backup(diagnosis));
-        let notes = notes.map(|note| ("NOTE      ", note));
+        let notes =
+            notes.filter(|_| extent != Extent::WithoutNotes).map(|note| ("NOTE      ", note));
         let remarks: Vec<_> = gaps.map(|gap| ("UNKNOWN   ", gap)).chain(notes).collect();
         if !remarks.is_empty() {
             self.lines.push(String::new());
@@ -340,5 +358,31 @@ impl Page {
     fn paragraph(&mut self, label: &str, text: &str) {
         let text = text.replace(|letter| !is_printable(letter), " ");
         self.lines.extend(wrap_at(self.width, label, &text).lines().map(str::to_owned));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_cluster::findings::NotApplicable;
+
+    use super::*;
+
+    #[test]
+    fn a_problem_does_not_hide_that_no_backup_is_known() {
+        let cluster = ClusterSnapshot::empty();
+        for (verdict, exit_code) in [("healthy", 0), ("warning", 1), ("critical", 2)] {
+            let no_agent = NotApplicable { rule: Rule::Backup, reason: "no agent".into() };
+            let report = Report { not_applicable: vec![no_agent], ..Report::default() };
+            let diagnosis = Diagnosis { verdict, exit_code, report, cluster: &cluster };
+            let remarks = |extent| {
+                let mut page =
+                    Page { lines: Vec::new(), width: 80, is_verbose: false, printed: Vec::new() };
+                page.add_remarks(&diagnosis, extent);
+                page.lines.concat()
+            };
+            assert!(remarks(Extent::FirstProblem).contains("no backup is known"), "{verdict}");
+            assert_eq!(remarks(Extent::WithoutNotes), "");
+            assert!(tally(&diagnosis, false).starts_with("1 note"), "{verdict}");
+        }
     }
 }
