@@ -78,10 +78,11 @@ async fn logs(cluster: ClusterSnapshot, scope: HostScope) -> Vec<(String, String
     (1..).zip(logs.unwrap_or_default()).map(file).collect()
 }
 
-/// Removes Quorate's request statistics, which name prefixes, keys and users. The findings are derived from the
+/// Removes the space usage and Quorate's request statistics, which name prefixes, keys and users. The findings are derived from the
 /// stripped snapshot, so they cannot contain these names either.
 fn without_key_names(cluster: &ClusterSnapshot) -> ClusterSnapshot {
     let mut cluster = cluster.clone();
+    cluster.audit.key_usage = None;
     for member in &mut cluster.members {
         if let Value::Known(load) | Value::Stale { value: load, .. } = &mut member.load
             && let Some(top) = &mut load.top
@@ -121,4 +122,18 @@ fn failure(path: &Path, error: &io::Error) -> Error {
         path.display()
     );
     Error::new(UNKNOWN, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_observe::{Dated, KeyUsage};
+
+    use super::*;
+
+    #[test]
+    fn the_prefix_that_fills_the_database_is_left_out() {
+        let mut cluster = ClusterSnapshot::empty();
+        cluster.audit.key_usage = Some(Dated { at: cluster.at, result: Ok(KeyUsage::default()) });
+        assert_eq!(without_key_names(&cluster).audit.key_usage, None);
+    }
 }

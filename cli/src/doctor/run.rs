@@ -6,7 +6,7 @@ use super::session::{Format, Session, UNKNOWN};
 use super::{bundle, text, upgrade};
 use quorate_cluster::audit::{
     AuditOptions, Auditor, BackupSource, Comparison, Dated, FullComparison, Gap, HASH_TIMEOUT,
-    Hashing, HostScope, examine_host_alone,
+    Hashing, HostScope, KeyReads, examine_host_alone, measure_keys,
 };
 use quorate_cluster::findings::Thresholds;
 use quorate_context::connection::{ConnectionFlags, Secret, unknown_etcdctl_variables};
@@ -183,7 +183,7 @@ async fn diagnose(args: &Args, context: &Context) -> Result<u8> {
     Ok(diagnosis.exit_code)
 }
 
-/// Collects the cluster snapshot. Hashing comes last, because it would distort the latencies and
+/// Collects the cluster snapshot. Hashing and reading keys come last, because they would distort the latencies and
 /// could be mistaken for a stall.
 async fn observe(
     args: &Args,
@@ -200,6 +200,7 @@ async fn observe(
     };
     let audit = AuditOptions {
         hashing: Hashing::Never,
+        key_reads: KeyReads::Never,
         backup: args.backup_status.as_deref().map(BackupSource::named),
         state_dir: None,
         host,
@@ -207,6 +208,11 @@ async fn observe(
     let auditor = Auditor::start(polling, &audit);
     let collector = auditor.collector();
     let mut cluster = ClusterSnapshot::clone(&*auditor.examine_with_links().await);
+    session.context.ui.show_library_progress();
+    // Of the hosts that `--ssh` examines, only those whose view may give the verdict are asked to read data.
+    if !(args.is_for_other_host && args.skip_hashes) {
+        cluster.audit.key_usage = Box::pin(measure_keys(&session.client, &cluster)).await;
+    }
     let result = compare_data(args, session, collector, &cluster, thresholds).await;
     cluster.audit.data = Some(Dated { at: cluster.at, result });
     cluster
@@ -224,7 +230,6 @@ async fn compare_data(
     if args.skip_hashes {
         return Gap::new("hashes were not compared", "Run again without --skip-hashes.").into();
     }
-    session.context.ui.show_library_progress();
     let state_dir = quorate_files::user_state_dir();
     let comparison = FullComparison {
         client: &session.client,

@@ -5,6 +5,9 @@ use super::divergence::damage_m3;
 use crate::lab::{Lab, command, ctl_ok, quorate, wait_until_caught_up};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config, HttpEndpoint};
+use quorate_cluster::audit::{AuditOptions, Auditor};
+use quorate_cluster::findings::what_fills_the_database;
+use quorate_observe::{ClusterSnapshot, CollectorOptions};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -115,6 +118,37 @@ fn no_member_is_hashed_after_a_slow_follower() {
         };
         result["hashes"][0].is_null() && report["members"].as_array().unwrap().iter().any(is_named)
     });
+}
+
+#[tokio::test]
+async fn a_full_database_names_its_prefix_except_to_monitoring() {
+    let lab =
+        Lab::start(&reference(Version::V3_7_4, "etcd"), 1, &["--quota-backend-bytes=4194304"]);
+    let endpoint = lab.endpoint();
+    assert!(doctor(&[&endpoint])["audit"]["key_usage"].is_null());
+    let client = Client::connect(Config::new(lab.cluster.client_urls())).await.unwrap();
+    for n in 0..1000 {
+        let key = format!("/app/\x1b[2Jjobs/{n}").into();
+        let put = pb::PutRequest { key, value: vec![7; 20_000].into(), ..Default::default() };
+        if client.kv().put(put).await.is_err_and(|error| error.message().contains("space")) {
+            break;
+        }
+    }
+    doctor_until(&[&endpoint], |report| {
+        let evidence = entry(report, "findings", "alarm").and_then(|it| it["evidence"].as_str());
+        evidence.is_some_and(|text| text.contains(r"; /app/\x1b[2Jjobs/ holds "))
+    });
+    let once = quorate(&[&endpoint, "--output=json"]).stdout;
+    assert!(once.contains("NOSPACE") && !once.contains("jobs/"), "{once}");
+
+    let second = Duration::from_secs(1);
+    let polling = CollectorOptions::new(client.config().clone(), second, 2 * second);
+    let auditor = Auditor::start(polling, &AuditOptions::default());
+    let is_measured = |cluster: &ClusterSnapshot| {
+        what_fills_the_database(cluster).is_some_and(|text| text.contains("jobs/ holds "))
+    };
+    let cluster = auditor.collector().wait_until(60 * second, is_measured).await;
+    assert!(is_measured(&cluster), "{:?}", cluster.audit.key_usage);
 }
 
 /// A value that can be found in a database file.

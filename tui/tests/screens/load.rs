@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_observe::{
-    ClusterSnapshot, MethodLoad, SlowRequest, Source, Top, Usage, Value, samples,
+    ClusterSnapshot, Dated, KeyUsage, MethodLoad, PrefixSize, SlowRequest, Source, Top, Usage,
+    Value, samples,
 };
 use quorate_tui::app::{Effect, Location, Message, update};
 use quorate_tui::export;
@@ -162,4 +163,13 @@ fn sampling_is_rare() {
     assert_eq!(samples_in_30_s(large_reads(None), "0\x1b"), 0, "closed");
     assert_eq!(samples_in_30_s(large_reads(None), "02"), 0, "covered");
     assert_eq!(samples_in_30_s(quorate(), "0"), 0);
+}
+
+#[test]
+fn a_full_database_shows_its_largest_prefix() {
+    let mut cluster = samples::nospace();
+    let prefixes = vec![PrefixSize { prefix: "/events/".into(), bytes: 700 << 20 }];
+    let usage = KeyUsage { bytes: 800 << 20, prefixes, most_written: None };
+    cluster.audit.key_usage = Some(Dated { at: cluster.at, result: Ok(usage) });
+    Session::new(cluster, 80, 24).press("0").shows("database full: /events/ holds 700 MiB");
 }

@@ -36,10 +36,13 @@ pub struct Audit {
     pub anonymous_access: Option<Dated<AnonymousAccess>>,
     pub leases: Option<Dated<Result<LeaseCount, Gap>>>,
     pub backup: Option<Dated<Result<BackupStatus, Gap>>>,
+    /// Measured only while the database is nearly full. The error says why that has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_usage: Option<Dated<Result<KeyUsage, String>>>,
 }
 
 impl Audit {
-    /// Whether every check has a result.
+    /// Whether every check that runs on any cluster has a result.
     pub fn is_complete(&self) -> bool {
         self.data.is_some()
             && self.revisions.is_some()
@@ -217,6 +220,23 @@ pub struct LeaseCount {
     pub estimated_overdue: u64,
     /// The mean granted TTL of the sampled leases without keys.
     pub mean_ttl_seconds: u64,
+}
+
+/// The size of the current keys and values. A server does not reveal that of the history. Names are escaped for display.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeyUsage {
+    pub bytes: u64,
+    /// The prefixes that stand out. Each lies within the one before it.
+    pub prefixes: Vec<PrefixSize>,
+    /// The key with the most writes since its creation, and their number.
+    pub most_written: Option<(String, u64)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrefixSize {
+    pub prefix: String,
+    pub bytes: u64,
 }
 
 /// What the backup agent reports.

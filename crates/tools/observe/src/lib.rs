@@ -68,7 +68,7 @@ pub use action_record::{AuditRecord, Outcome, StepRecord};
 pub use address::client_addresses;
 pub use audit::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
-    Dated, Gap, GapKind, LeaseCount, MemberHash, MemberRevision,
+    Dated, Gap, GapKind, KeyUsage, LeaseCount, MemberHash, MemberRevision, PrefixSize,
 };
 pub use collector::{Collector, CollectorOptions};
 pub use history::LEADER_CHANGE_WINDOW;

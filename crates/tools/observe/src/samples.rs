@@ -74,6 +74,7 @@ fn audit() -> Audit {
         is_over_ssh: false,
         other_hosts: Vec::new(),
         seen_from: None,
+        key_usage: None,
         ports: Default::default(),
         leases: dated(Ok(Default::default())),
         certificates: dated(Certificates { found, gaps: Vec::new() }),

@@ -74,9 +74,16 @@ fn draw_summary(scope: Scope<'_>, has_panels: bool, buffer: &mut Buffer, rect: R
     let look = &scope.world.look;
     let groups = summary::groups(scope);
     let mut area = Area::new(buffer, rect, &look.symbols);
-    let finding = summary::finding(area.width().saturating_sub(2), scope.world);
+    let width = area.width().saturating_sub(2);
+    let full_database = summary::full_database(width, scope.world);
+    if let Some(line) = &full_database {
+        area.spans(1, line);
+        area.skip();
+    }
+    let finding = summary::finding(width, scope.world);
     // On very short terminals, the advice is dropped to make room for the table.
-    let room = usize::from(rect.height.saturating_sub(TABLE_HEIGHT + 3)).max(1);
+    let taken = TABLE_HEIGHT + 3 + u16::from(full_database.is_some());
+    let room = usize::from(rect.height.saturating_sub(taken)).max(1);
     for line in finding.iter().take(if finding.len() <= room { room } else { 1 }) {
         area.spans(1, line);
         area.skip();

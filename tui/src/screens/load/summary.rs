@@ -1,7 +1,6 @@
 //! The top of the load screen: the worst load finding with its fix, and the totals.
 
-use quorate_cluster::findings::Rule;
-use quorate_cluster::findings::Severity;
+use quorate_cluster::findings::{Rule, Severity, Topic, what_fills_the_database};
 use quorate_observe::LeaseLoad;
 use ratatui::text::{Line, Span};
 
@@ -80,6 +79,18 @@ impl Group {
         }
         line
     }
+}
+
+/// What fills the database, while a finding reports that it is full or nearly so.
+pub fn full_database(width: usize, world: &World) -> Option<Line<'static>> {
+    let look = &world.look;
+    let mut findings = world.report.findings.iter();
+    let found =
+        findings.find(|it| it.rule == Rule::Quota || it.topic == Some(Topic::FullDatabase))?;
+    let state = if found.rule == Rule::Quota { "nearly full" } else { "full" };
+    let (sign, style) = look.severity_sign(found.severity);
+    let text = format!("{sign} database {state}: {}", what_fills_the_database(&world.cluster)?);
+    Some(Line::from(Span::styled(clip(&text, width, look.symbols.cut), style)))
 }
 
 /// The worst load finding and its advice, or nothing.

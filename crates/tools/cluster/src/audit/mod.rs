@@ -12,6 +12,7 @@ mod former_cluster;
 mod full_comparison;
 mod hashes;
 mod host;
+mod key_usage;
 mod leases;
 mod method;
 mod monitoring;
@@ -30,6 +31,7 @@ pub use full_comparison::FullComparison;
 pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use host::{HostScope, archived_logs, examine_host_alone};
+pub use key_usage::measure_keys;
 pub use leases::is_overdue;
 pub use method::Method;
 pub use monitoring::examine_for_monitoring;
@@ -39,6 +41,6 @@ pub use quorate_observe::{
     Dated, Gap, GapKind, LeaseCount, MemberHash, MemberRevision,
 };
 pub(crate) use revisions::simultaneous_revisions;
-pub use schedule::{AuditOptions, Auditor, Hashing};
+pub use schedule::{AuditOptions, Auditor, Hashing, KeyReads};
 pub use stored_hashes::Compaction;
 pub use voters::compare_voters;

@@ -12,7 +12,8 @@ use super::method::{is_small, run_doctor};
 use super::saved::{hashes_file, is_recent, load, save};
 use super::schedule::supersedes;
 use super::{
-    AuditOptions, Auditor, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method, elections,
+    AuditOptions, Auditor, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, KeyReads, Method,
+    elections,
 };
 use crate::findings::Thresholds;
 use crate::plan::runs_quorate;
@@ -33,8 +34,12 @@ pub async fn examine_for_monitoring(
     thresholds: &Thresholds,
     state_dir: Option<&Path>,
 ) -> Arc<ClusterSnapshot> {
-    let audit =
-        AuditOptions { hashing: Hashing::Never, state_dir: state_dir.map(Path::to_owned), ..audit };
+    let audit = AuditOptions {
+        hashing: Hashing::Never,
+        key_reads: KeyReads::Never,
+        state_dir: state_dir.map(Path::to_owned),
+        ..audit
+    };
     let auditor = Auditor::start(options, &audit);
     let deadline = Instant::now() + auditor.examine_limit();
     let mut cluster = auditor.examine().await;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::method::{can_choose, is_small};
 use super::{
     Audit, BackupSource, Comparison, Dated, Gap, HostScope, Method, anonymous, backup,
-    certificates, former_cluster, hashes, host, leases, ports, revisions,
+    certificates, former_cluster, hashes, host, key_usage, leases, ports, revisions,
 };
 use crate::findings::Thresholds;
 use quorate_observe::{
@@ -46,9 +46,18 @@ pub enum Hashing {
     Never,
 }
 
+/// When the keys are read, to find what uses the space.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum KeyReads {
+    #[default]
+    IfNearlyFull,
+    Never,
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct AuditOptions {
     pub hashing: Hashing,
+    pub key_reads: KeyReads,
     /// `None` looks for an agent on this host.
     pub backup: Option<BackupSource>,
     /// Where the peer certificates are kept for the next run.
@@ -90,6 +99,17 @@ impl Auditor {
             results.clone(),
             Arc::clone(&wake_host),
         ));
+        if options.key_reads == KeyReads::IfNearlyFull {
+            let client = Arc::clone(&collector.client);
+            let mut snapshots = snapshots.clone();
+            let results = results.clone();
+            tasks.spawn(async move {
+                let is_found = snapshots.wait_for(|found| !found.members.is_empty()).await.is_ok();
+                if let Some(client) = client.get().filter(|_| is_found).cloned() {
+                    key_usage::follow(client, snapshots, results).await;
+                }
+            });
+        }
         for check in [
             Check::Data,
             Check::Revisions,

@@ -6,7 +6,10 @@ use super::tests::{add_learner, finding, finding_in, found};
 use super::*;
 use crate::plan::{self, Operation};
 use quorate_observe::samples::{self, IDS};
-use quorate_observe::{Alarm, AlarmKind, ClusterSnapshot, Fault, MemberId, MemberState, Value};
+use quorate_observe::{
+    Alarm, AlarmKind, ClusterSnapshot, Dated, Fault, KeyUsage, MemberId, MemberState, PrefixSize,
+    Value,
+};
 
 const DISARM: &str = "alarm disarm --guarded";
 const REMOVE_4: &str = "member remove 4 --guarded";
@@ -232,4 +235,42 @@ fn a_guarded_disarm_does_not_revive_a_replaced_cluster() {
     let disarm = plan::plan(&cluster, &Operation::Disarm { member: None });
     let check = disarm.blocking().expect("a blocked plan");
     assert!(check.found.contains("a recovery has replaced this cluster"), "{check:#?}");
+}
+
+#[test]
+fn keys_are_read_only_when_space_is_short() {
+    assert!(is_short_of_space(&samples::nospace()));
+    let mut cluster = samples::healthy();
+    cluster.members[0].db_size = Value::Known(1900 << 20);
+    assert!(!is_short_of_space(&cluster));
+    cluster.members[0].db_in_use = Value::Known(1900 << 20);
+    assert!(is_short_of_space(&cluster));
+}
+
+#[test]
+fn a_full_database_names_what_fills_it() {
+    let usage = |bytes| KeyUsage {
+        bytes,
+        prefixes: vec![PrefixSize { prefix: "/events/".into(), bytes }],
+        most_written: Some(("/lock".into(), 9000)),
+    };
+    let mut nearly_full = samples::healthy();
+    nearly_full.members[0].db_size = Value::Known(1900 << 20);
+    for (rule, mut cluster) in [("alarm", samples::nospace()), ("quota", nearly_full)] {
+        for (result, expected) in [
+            (Ok(usage(800 << 20)), "; /events/ holds 800 MiB of the 800 MiB of current keys"),
+            (Ok(usage(20 << 10)), "only 20 KiB, and /lock was written most often (9000 times)"),
+            (
+                Err("permission denied".to_owned()),
+                "; the keys were not measured: permission denied",
+            ),
+        ] {
+            cluster.audit.key_usage = Some(Dated { at: cluster.at, result });
+            let found = finding_in(&cluster, rule);
+            assert!(found.evidence.ends_with(expected), "{found:#?}");
+        }
+        let found = finding_in(&cluster, rule);
+        let n_offers = offered(&found).into_iter().filter(|it| it.ends_with("du")).count();
+        assert_eq!(n_offers, 1, "{found:#?}");
+    }
 }

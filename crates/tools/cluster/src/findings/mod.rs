@@ -54,12 +54,14 @@ pub use remedy::{Location, Remedy};
 pub use report::{
     ClusterState, Finding, NotApplicable, NotChecked, Passed, Report, Severity, evaluate,
 };
+pub use space::what_fills_the_database;
 pub use step::{doctor_command, has_unexamined_hosts, rejoin_command};
 pub use thresholds::Thresholds;
 
 pub(crate) use consistency::differs_from_a_voter;
 pub(crate) use memory::Memory;
 use report::{Verdict, all_unknown};
+pub(crate) use space::is_short_of_space;
 
 #[cfg(test)]
 mod alarm_tests;

@@ -1,5 +1,6 @@
 //! Rules about space: alarms, the quota, fragmentation.
 
+use jiff::SignedDuration;
 use quorate_advice::{Place, Title};
 
 use super::Topic;
@@ -13,8 +14,11 @@ use crate::plan::{
     reclaim_without_down_voters, reclaimable_space, returning_members, runs_quorate,
     shrink_a_learner,
 };
-use quorate_advice::text::bytes;
+use quorate_advice::text::{ago, bytes};
 use quorate_observe::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
+
+/// An older measurement of the keys is shown with its age.
+const USAGE_FRESH_FOR: SignedDuration = SignedDuration::from_mins(1);
 
 pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {
@@ -55,13 +59,66 @@ fn finding_for(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alar
             }
             let evidence =
                 format!("the database exceeded its quota, so all members reject writes{sizes}");
-            no_space(snapshot, finding.evidence(evidence))
+            with_key_usage(snapshot, no_space(snapshot, finding.evidence(evidence)))
         }
         AlarmKind::Corrupt => corruption::advise(snapshot, thresholds, alarm, finding),
         AlarmKind::Other(_) => {
             finding.evidence("unknown alarm type").advice("See the server's documentation.")
         }
     }
+}
+
+/// Whether it is worth reading all keys. Free pages alone are no reason: the sizes show those.
+pub(crate) fn is_short_of_space(snapshot: &ClusterSnapshot) -> bool {
+    let is_nearly_full = |voter: &MemberSnapshot| {
+        let sizes = voter.db_in_use.known().zip(voter.db_quota.last());
+        sizes.is_some_and(|(in_use, quota)| *in_use as f64 >= limits::QUOTA_WARNING * *quota as f64)
+    };
+    (snapshot.has_alarm(&AlarmKind::Nospace) && !has_room_again(snapshot))
+        || snapshot.voters().any(is_nearly_full)
+}
+
+/// What the measurement of the keys has shown, in lower case. `None` if there is none, or if it has failed.
+pub fn what_fills_the_database(snapshot: &ClusterSnapshot) -> Option<String> {
+    let measured = snapshot.audit.key_usage.as_ref()?;
+    let usage = measured.result.as_ref().ok()?;
+    let total = bytes(usage.bytes);
+    let size = snapshot.voters().filter_map(|voter| voter.db_size.last()).max()?;
+    // Even without history, the database needs up to a few times the bytes of its keys and values.
+    let mut text = if usage.bytes < size / 4 {
+        let busiest = usage.most_written.as_ref();
+        let busiest =
+            busiest.map(|(key, n)| format!(", and {key} was written most often ({n} times)"));
+        format!("current keys take only {total}{}", busiest.unwrap_or_default())
+    } else if let Some((outer, inner)) = usage.prefixes.split_first() {
+        let inner = inner.first().map(|it| format!(", with {} in {}", bytes(it.bytes), it.prefix));
+        let share = format!("{} holds {}", outer.prefix, bytes(outer.bytes));
+        format!("{share} of the {total} of current keys{}", inner.unwrap_or_default())
+    } else {
+        format!("current keys take {total}, and no prefix stands out")
+    };
+    if snapshot.at.duration_since(measured.at) > USAGE_FRESH_FOR {
+        text += &format!(" (measured {})", ago(measured.at, snapshot.at));
+    }
+    Some(text)
+}
+
+/// Only the evidence changes, so monitoring, which reads no keys, has the same title and advice.
+fn with_key_usage(snapshot: &ClusterSnapshot, mut finding: Finding) -> Finding {
+    if let Some(text) = what_fills_the_database(snapshot) {
+        finding.evidence += &format!("; {text}");
+    } else if let Some(Err(reason)) = snapshot.audit.key_usage.as_ref().map(|it| &it.result) {
+        finding.evidence += &format!("; the keys were not measured: {reason}");
+        let by_hand = see_usage(snapshot);
+        if !finding.remedies.contains(&by_hand) {
+            finding.remedies.push(by_hand);
+        }
+    }
+    finding
+}
+
+fn see_usage(snapshot: &ClusterSnapshot) -> Remedy {
+    Remedy::of(snapshot, "see what uses the space", [Etcdctl::of(snapshot).step(&["du"])])
 }
 
 /// The sizes to append to the evidence, if they are known.
@@ -229,7 +286,6 @@ impl LiveData {
         };
         let sizes = snapshot.members.iter().flat_map(|it| [it.db_quota.last(), it.db_size.last()]);
         let doubled = (sizes.flatten().max().unwrap_or(&0) * 2).next_multiple_of(1 << 20);
-        let usage = Etcdctl::of(snapshot).step(&["du"]);
         finding
             .edit(
                 snapshot,
@@ -237,7 +293,7 @@ impl LiveData {
                 None,
                 &[("quota-backend-bytes", doubled.to_string())],
             )
-            .remedy(Remedy::of(snapshot, "see what uses the space", [usage]))
+            .remedy(see_usage(snapshot))
     }
 }
 
@@ -271,7 +327,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let alike: Vec<_> = alike.copied().collect();
         let highest_share =
             alike.iter().map(|(_, size, quota)| share(*size, *quota)).reduce(f64::max)?;
-        Some(nearly_full(snapshot, wanted, &alike, highest_share * 100.0))
+        Some(with_key_usage(snapshot, nearly_full(snapshot, wanted, &alike, highest_share * 100.0)))
     });
     let learners = learners.iter().filter_map(|&(learner, size, quota)| {
         Some(full_learner(
@@ -342,13 +398,12 @@ fn nearly_full(
         return live.with_advice(snapshot, finding, "");
     }
     // The sizes do not tell history from live keys, and discarding the history helps only with the former.
-    let usage = Etcdctl::of(snapshot).step(&["du"]);
     finding
         .advice(
             "If history or free pages use the space, reclaim it. If live keys do, delete some first, or raise \
              --quota-backend-bytes on every member.",
         )
-        .remedy(Remedy::of(snapshot, "see what uses the space", [usage]))
+        .remedy(see_usage(snapshot))
         .remedy(Remedy::by_plan(snapshot, Title::when("it is history", "discard that and reclaim space"), Operation::RecoverNospace))
 }
 

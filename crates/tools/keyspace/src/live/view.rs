@@ -68,13 +68,17 @@ impl LiveView {
     /// A checksum of all keys at `revision`, with their values and metadata. It needs no quorum.
     pub async fn checksum(client: &Client, revision: i64, progress: &Progress) -> Result<u32> {
         let all = Selection::Prefix(Bytes::new());
-        let view = Self { revision, ..Self::open(client, &all, Purpose::Audit).await? };
+        let view = Self { revision, ..Self::for_audit(client, &all).await? };
         let mut checksum = 0;
         let add = |kv: &KeyValue| {
             checksum = crc32c::crc32c_append(checksum, &kv.encode_length_delimited_to_vec());
         };
         view.scan(&all, progress, add).await?;
         Ok(checksum)
+    }
+
+    pub(crate) async fn for_audit(client: &Client, selection: &Selection) -> Result<Self> {
+        Self::open(client, selection, Purpose::Audit).await
     }
 
     async fn open(client: &Client, selection: &Selection, purpose: Purpose) -> Result<Self> {

@@ -16,6 +16,17 @@ pub async fn of_cluster(
 ) -> Result<Usage> {
     let selection = Selection::Prefix(options.prefix.clone());
     let view = LiveView::best_effort(client, &selection).await?.with_rate(rate);
+    of_view(&view, options, progress).await
+}
+
+/// Like [`of_cluster`], but slower, in pages that monitoring does not report as large reads. A compaction can make it fail.
+pub async fn in_small_pages(client: &Client, options: &Options) -> Result<Usage> {
+    let view = LiveView::for_audit(client, &Selection::Prefix(options.prefix.clone())).await?;
+    of_view(&view, options, &Progress::default()).await
+}
+
+async fn of_view(view: &LiveView, options: &Options, progress: &Progress) -> Result<Usage> {
+    let selection = Selection::Prefix(options.prefix.clone());
     let mut tree = Tree::new(options);
     let (mut largest, mut busiest) =
         (Ranking::new(options.top_keys), Ranking::new(options.top_keys));
@@ -32,7 +43,7 @@ pub async fn of_cluster(
         format!("Revision {first} was compacted during the scan, which ended at revision {last}.")
     }));
     let root = tree.finish();
-    let breakdown = breakdown(client, options, root.size.live_bytes).await;
+    let breakdown = breakdown(&view.client, options, root.size.live_bytes).await;
     let versioned = |(versions, key)| VersionedKey { key, versions, bytes: None };
     Ok(Usage {
         revision: last,

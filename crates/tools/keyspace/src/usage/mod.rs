@@ -12,6 +12,6 @@ mod tree;
 mod versions;
 
 pub use file::of_file;
-pub use live::of_cluster;
+pub use live::{in_small_pages, of_cluster};
 pub use report::{Breakdown, LargeKey, Node, Options, Part, Size, Usage, VersionedKey};
 pub use tree::PREFIX_BYTES_MAX;
