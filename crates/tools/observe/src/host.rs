@@ -46,6 +46,9 @@ pub struct HostMember {
     /// Whether the operator runs it as a plain process, and so recovers it without root.
     #[serde(skip)]
     pub is_user_process: bool,
+    /// Whether its settings are known, and turn automatic compaction off.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_auto_compaction: bool,
     /// At the time of the examination.
     pub sighting: Sighting,
     /// Its peer port is at the URL in its settings, and not at the address that it is registered with.

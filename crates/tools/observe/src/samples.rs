@@ -170,6 +170,7 @@ pub fn member(at: usize) -> MemberSnapshot {
             fsync_p99: Value::Known(Duration::from_millis(4)),
             commit_p99: Value::Known(Duration::from_millis(8)),
             failed_proposals: 0,
+            compacts_only_to_reclaim: false,
         }),
         features: Value::Known(Vec::new()),
     }

@@ -145,6 +145,7 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
         Some(HostMember {
             has_detected_tls,
             is_user_process: member.is_user_process(),
+            lacks_auto_compaction: lacks_auto_compaction(member),
             examined,
             ..local
         })
@@ -181,6 +182,12 @@ fn expected_as<'a>(found: &Examined, cluster: &'a ClusterSnapshot) -> Option<&'a
     let urls = Vec::from_iter(own_entries.map(|(_, url)| url).chain(&found.peer_urls).cloned());
     let mut expected = cluster.members.iter().filter(|listed| listed.client_urls.is_empty());
     expected.find(|listed| listed.name == found.name || entry_of(listed).shares_peer_url(&urls))
+}
+
+/// The retention is a number or a duration. Zero, which is the default, turns compaction off.
+fn lacks_auto_compaction(member: &Installation) -> bool {
+    let retention = member.value("auto-compaction-retention");
+    !member.has_unknown_settings && !retention.contains(|digit: char| matches!(digit, '1'..='9'))
 }
 
 /// `None` if the member is out of scope.

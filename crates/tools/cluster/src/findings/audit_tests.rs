@@ -7,7 +7,9 @@ use super::*;
 use crate::audit::{Certificate, CertificateRole as Role, Comparison, Gap};
 use crate::plan::Operation;
 use quorate_observe::samples::{self, IDS};
-use quorate_observe::{ClusterSnapshot, Fault, MemberState, Progress, Totals, Value};
+use quorate_observe::{
+    ClusterSnapshot, Fault, HostMember, HostReport, MemberState, Progress, Sighting, Totals, Value,
+};
 
 fn comparison(cluster: &mut ClusterSnapshot) -> &mut Comparison {
     &mut cluster.audit.data.as_mut().unwrap().result
@@ -270,6 +272,25 @@ fn missing_compaction() {
     assert_eq!(with(-1, 0), ["info compaction"]);
     assert_eq!(with(1_000, 72), ["info compaction"]);
     assert!(with(1_000, 1).is_empty() && with(1_200_000, 72).is_empty());
+}
+
+#[test]
+fn reclaiming_space_does_not_hide_that_compaction_is_off() {
+    let is_noted = |lacks_auto_compaction, has_reclaimed| {
+        let found = found(|s| {
+            let local = HostMember {
+                id: Some(IDS[0]),
+                is_meant: true,
+                sighting: Sighting::Responds,
+                lacks_auto_compaction,
+                ..HostMember::default()
+            };
+            s.audit.host = Some(HostReport { members: vec![local], ..HostReport::default() });
+            totals(s, 0).compacts_only_to_reclaim = has_reclaimed;
+        });
+        found.iter().any(|it| it == "info compaction")
+    };
+    assert!(is_noted(true, true) && !is_noted(true, false) && !is_noted(false, true));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::coverage::names;
 use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
 use crate::plan::Operation;
+use quorate_advice::Supervisor;
 use quorate_advice::text::{ago, short_duration};
 use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot};
 
@@ -40,13 +41,17 @@ pub(super) fn compaction(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     };
     let when = last.map(|at| format!(", and the last compaction was {}", ago(*at, cluster.at)));
     let statement = format!("the history has {history} revisions{}", when.unwrap_or_default());
+    let not_overdue = || match only_compacted_by_hand(cluster) {
+        Some(finding) => Verdict::Checked(vec![finding]),
+        None => Verdict::Passed(statement),
+    };
     let title = match uncompacted_for {
-        _ if history < HISTORY_MIN => return Verdict::Passed(statement),
+        _ if history < HISTORY_MIN => return not_overdue(),
         _ if compacted <= 0 => "the history has never been compacted".to_owned(),
         Some(quiet) if quiet > COMPACTION_OVERDUE => {
             format!("the history has not been compacted for {}", short_duration(quiet))
         }
-        _ => return Verdict::Passed(statement),
+        _ => return not_overdue(),
     };
     let compact = Operation::Compact { revision: Some(revision - HISTORY_KEPT) };
     let finding = Finding::new(Rule::Compaction, Severity::Info, title)
@@ -58,6 +63,29 @@ pub(super) fn compaction(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         .remedy(Remedy::by_plan(cluster, "discard the old revisions", compact))
         .chart(Measure::DbSize);
     Verdict::Checked(vec![finding])
+}
+
+/// Reclaiming space empties the history, and so hides why it grew. The setting alone proves nothing, because a client
+/// may compact, as Kubernetes' API server does.
+fn only_compacted_by_hand(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let member = cluster.local_members().find_map(|local| {
+        let member = cluster.member(local.id?)?;
+        let is_kubernetes = matches!(
+            local.examined.supervisor,
+            Supervisor::StaticPod { .. } | Supervisor::Unit { product: Some(_), .. }
+        );
+        let has_reclaimed = member.since_start.known()?.compacts_only_to_reclaim;
+        (local.lacks_auto_compaction && has_reclaimed && !is_kubernetes).then_some(member)
+    })?;
+    let title = "automatic compaction is off, so the history can fill the database";
+    let finding = Finding::new(Rule::Compaction, Severity::Info, title)
+        .evidence(format!(
+            "{} has no --auto-compaction-retention, and has compacted no more often than it was defragmented",
+            member.label()
+        ))
+        .advice("Set --auto-compaction-retention=1h on every member, unless a job compacts regularly.")
+        .edit(cluster, "nothing else compacts", None, &[("auto-compaction-retention", "1h".to_owned())]);
+    Some(finding.chart(Measure::DbSize))
 }
 
 pub(super) fn slow_applies(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
