@@ -5,7 +5,7 @@ use super::diagnosis::Diagnosis;
 use quorate_advice::text::{bytes, is_printable};
 use quorate_advice::{Call, Management, Via};
 use quorate_cluster::findings::{
-    Finding, Nature, Remedy, Report, Rule, Severity, has_unexamined_hosts,
+    ClusterState, Finding, Nature, Remedy, Report, Rule, Severity, has_unexamined_hosts,
 };
 use quorate_cluster::plan::{runs_quorate, script};
 use quorate_context::Ui;
@@ -76,7 +76,10 @@ fn render_some(
     let n_in_full = if extent == Extent::Whole { usize::MAX } else { 1 };
     let (report, cluster) = (&diagnosis.report, diagnosis.cluster);
     let mut page = Page { lines: Vec::new(), width, is_verbose, printed: Vec::new() };
-    page.paragraph(&format!("{}  ", diagnosis.verdict.to_uppercase()), &headline(diagnosis));
+    // Monitoring stays quiet during a defragmentation, but a person must not stop another member.
+    let is_paused = diagnosis.exit_code == 0 && report.state == ClusterState::Defragmenting;
+    let verdict = if is_paused { report.state.label() } else { diagnosis.verdict };
+    page.paragraph(&format!("{}  ", verdict.to_uppercase()), &headline(diagnosis));
     if !cluster.members.is_empty() {
         page.paragraph("", &tally(diagnosis, is_verbose));
     }

@@ -38,7 +38,9 @@ impl Diagnosis {
             _ if self.findings().iter().any(is_seen_here) => 2,
             (None, ..) if self.json["state"] == "no_contact" => 3,
             (_, true, _) => 2,
-            (_, _, has_warning) => has_warning.into(),
+            (_, _, true) => 1,
+            _ if ["healthy", "defragmenting"].contains(&text(&self.json["state"])) => 0,
+            _ => 3,
         }
     }
 

@@ -26,7 +26,10 @@ pub fn verdict(world: &World) -> Verdict {
     let is_critical = |finding: &Finding| finding.severity == Severity::Critical;
     match state {
         ClusterState::Healthy => of(symbols.good, state.label(), theme.good),
-        ClusterState::Unconfirmed => of(symbols.unsure, state.label(), theme.info),
+        ClusterState::Defragmenting => of(symbols.waiting, state.label(), theme.info),
+        ClusterState::MembersUnconfirmed | ClusterState::Unconfirmed => {
+            of(symbols.unsure, state.label(), theme.info)
+        }
         ClusterState::Degraded if world.report.findings.iter().any(is_critical) => {
             critical("critical")
         }

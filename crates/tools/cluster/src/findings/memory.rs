@@ -69,7 +69,13 @@ impl Memory {
         let is_missed = |it: &MemberSnapshot| {
             matches!(it.state, MemberState::Silent { .. }) && it.term.last().is_some()
         };
-        let is_well = matches!(report.state, ClusterState::Healthy | ClusterState::Unconfirmed);
+        let is_well = matches!(
+            report.state,
+            ClusterState::Healthy
+                | ClusterState::Defragmenting
+                | ClusterState::MembersUnconfirmed
+                | ClusterState::Unconfirmed
+        );
         if is_well && (has_problem || cluster.voters().any(is_missed)) {
             report.state = ClusterState::Degraded;
         }

@@ -35,6 +35,7 @@ mod releases;
 mod remedy;
 mod report;
 mod rules;
+mod service;
 mod settings;
 mod space;
 mod stall;
@@ -77,3 +78,5 @@ mod noise_tests;
 mod plugin_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verdict_tests;

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Definition, RULES};
+use super::service::Service;
 use super::{
     FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, backup, contradiction, coverage,
     load, other_hosts,
@@ -150,8 +151,12 @@ impl Finding {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterState {
-    /// Writes commit, reads succeed, and there are no warnings.
+    /// Writes commit, every member was seen to serve, and there are no warnings.
     Healthy,
+    /// As healthy, but a defragmentation pauses a member.
+    Defragmenting,
+    /// Writes commit and there are no warnings, but a probe has not ended.
+    MembersUnconfirmed,
     /// Reads succeed and there are no warnings, but nothing shows whether writes commit.
     Unconfirmed,
     /// The cluster serves reads or at least has a leader, but something is wrong.
@@ -169,6 +174,8 @@ impl ClusterState {
     pub fn label(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
+            Self::Defragmenting => "defragmenting",
+            Self::MembersUnconfirmed => "members unconfirmed",
             Self::Unconfirmed => "writes unconfirmed",
             Self::Degraded => "degraded",
             Self::NoQuorum => "no quorum",
@@ -178,20 +185,26 @@ impl ClusterState {
     }
 
     /// `has_warnings` says whether there is any warning or critical finding.
-    fn of(cluster: &ClusterSnapshot, quorum: Reach, has_warnings: bool) -> Self {
+    fn of(cluster: &ClusterSnapshot, model: &Reachability, has_warnings: bool) -> Self {
         let is_reached = cluster.members.iter().any(|member| member.state.is_reached());
         let has_leader = matches!(cluster.leader.known(), Some(Some(_)));
-        match quorum {
+        let of_working = || match Service::worst(cluster, model) {
+            _ if has_warnings => Self::Degraded,
+            Service::Fails => Self::Degraded,
+            _ if cluster.is_committing.known() != Some(&true) => Self::Unconfirmed,
+            Service::Pending => Self::MembersUnconfirmed,
+            Service::Paused => Self::Defragmenting,
+            Service::Seen => Self::Healthy,
+        };
+        match model.quorum {
             Reach::Broken if is_reached || cluster.members.is_empty() => Self::NoQuorum,
             _ if cluster.members.is_empty() && cluster.has_leader() == Some(false) => {
                 Self::NoLeaderVisible
             }
             _ if !is_reached => Self::NoContact,
-            Reach::Working => match cluster.is_committing.known() {
-                _ if has_warnings => Self::Degraded,
-                Some(true) => Self::Healthy,
-                Some(false) | None => Self::Unconfirmed,
-            },
+            Reach::Working => of_working(),
+            // No read has failed: they are pending, or need a login.
+            _ if has_leader && cluster.is_serving.known().is_none() => of_working(),
             _ if has_leader => Self::Degraded,
             // A member that denies access does not reveal whether it has a leader.
             _ if cluster.denies_access() => Self::NoContact,
@@ -258,8 +271,8 @@ impl Report {
             _ if cluster.cluster_id.last().is_none() && self.state == ClusterState::NoContact => 3,
             Some(Severity::Critical) => 2,
             Some(Severity::Warning) => 1,
-            _ if self.state == ClusterState::Unconfirmed => 3,
-            Some(Severity::Info) | None => 0,
+            _ if matches!(self.state, ClusterState::Healthy | ClusterState::Defragmenting) => 0,
+            Some(Severity::Info) | None => 3,
         }
     }
 
@@ -377,7 +390,7 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     report.findings.extend(backup::hosts_without_agent(snapshot));
     contradiction::withhold_advice(&mut report, snapshot);
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
-    report.state = ClusterState::of(snapshot, report.reachability.quorum, has_warnings);
+    report.state = ClusterState::of(snapshot, &report.reachability, has_warnings);
     report.fold(snapshot);
     report
 }

@@ -1,0 +1,69 @@
+//! Checks what the cluster's state and the exit code claim.
+
+use std::time::Duration;
+
+use super::*;
+use quorate_observe::{ClusterSnapshot, MemberState, Value, samples};
+
+const SINCE: Duration = Duration::from_secs(1);
+
+fn changed(mut cluster: ClusterSnapshot, change: fn(&mut ClusterSnapshot)) -> ClusterSnapshot {
+    change(&mut cluster);
+    cluster
+}
+
+fn verdict(cluster: &ClusterSnapshot) -> (ClusterState, u8) {
+    let report = evaluate(cluster, &Thresholds::default());
+    (report.state, report.exit_code(cluster))
+}
+
+#[test]
+fn health_waits_for_every_probe() {
+    let changes: [fn(&mut ClusterSnapshot); 5] = [
+        |cluster| cluster.members[2].state = MemberState::NotPolled,
+        |cluster| cluster.members[2].state = MemberState::Silent { since: SINCE },
+        |cluster| cluster.members[2].linearizable_read = Value::default(),
+        |cluster| cluster.members[2].term = Value::Stale { value: 4, age: SINCE },
+        |cluster| cluster.has_pending_endpoint = true,
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        let cluster = changed(samples::healthy(), change);
+        assert_eq!(verdict(&cluster), (ClusterState::MembersUnconfirmed, 3), "change {at}");
+    }
+}
+
+#[test]
+fn a_cluster_that_has_just_gone_silent_is_not_healthy() {
+    let cluster = changed(samples::healthy(), |cluster| {
+        for member in &mut cluster.members {
+            member.state = MemberState::Silent { since: SINCE };
+        }
+    });
+    assert_eq!(verdict(&cluster), (ClusterState::NoContact, 3));
+}
+
+#[test]
+fn a_tunnel_or_a_missing_login_raises_no_alarm() {
+    assert_eq!(verdict(&samples::unreachable()), (ClusterState::Healthy, 0));
+    let anonymous = changed(samples::healthy(), |cluster| {
+        cluster.is_serving = Value::unknown("user name is empty");
+        for member in &mut cluster.members {
+            member.linearizable_read = Value::unknown("user name is empty");
+        }
+    });
+    assert_eq!(verdict(&anonymous), (ClusterState::Healthy, 0));
+}
+
+#[test]
+fn a_defragmentation_is_neither_healthy_nor_an_alarm() {
+    let cluster = changed(samples::unreachable(), |cluster| {
+        cluster.members[2].state = MemberState::NotReady { since: SINCE };
+        cluster.members[2].is_defragmenting = Value::Known(true);
+    });
+    let report = evaluate(&cluster, &Thresholds::default());
+    assert_eq!(
+        (report.state, report.exit_code(&cluster)),
+        (ClusterState::Defragmenting, 0),
+        "{report:#?}"
+    );
+}
