@@ -195,6 +195,7 @@ impl Fault {
     fn finding(&self, cluster: &ClusterSnapshot, report: &Report) -> Option<Finding> {
         let frequency = self.frequency(cluster.at);
         let last_seen = format!("last seen {}", ago(self.last_seen, cluster.at));
+        let is_recent = cluster.at.duration_since(self.last_seen) < SETTLING;
         let id = match self.kind {
             Kind::Unresponsive(id) => id,
             Kind::Restart(id) => {
@@ -208,7 +209,14 @@ impl Fault {
             }
             Kind::Finding(_) => {
                 let last = self.finding.clone()?;
-                let title = format!("{} ({})", last.title, frequency?);
+                // The next stall of that member takes several seconds to show.
+                let is_held = last.rule == Rule::Stall
+                    && !last.members.is_empty()
+                    && is_recent
+                    && !self.is_present;
+                let remark =
+                    frequency.or_else(|| is_held.then(|| "until a moment ago".to_owned()))?;
+                let title = format!("{} ({remark})", last.title);
                 let evidence = format!("{last_seen}: {}", last.evidence);
                 return Some(Finding {
                     title,
@@ -218,8 +226,7 @@ impl Fault {
             }
         };
         let name = cluster.member(id)?.label();
-        let is_settling =
-            self.finding.is_some() && cluster.at.duration_since(self.last_seen) < SETTLING;
+        let is_settling = self.finding.is_some() && is_recent;
         let is_reported = report
             .findings
             .iter()
@@ -247,7 +254,7 @@ impl Fault {
 mod tests {
     use super::*;
     use crate::findings::{Thresholds, evaluate};
-    use quorate_observe::{Value, samples};
+    use quorate_observe::{Progress, STALL_AFTER, Value, samples};
 
     /// The state and the titles in each second.
     fn watch(
@@ -338,6 +345,20 @@ mod tests {
             let states = after_two_restarts(&MemberState::Healthy, has_metrics);
             assert_eq!(states[31].1, "n3 has restarted 3 times in 20s");
         }
+    }
+
+    /// The member responds throughout, and each stall shows only once it has lasted.
+    #[test]
+    fn a_disk_that_stalls_for_29_of_every_30_seconds_is_never_healthy() {
+        let states = watch(130, |second| {
+            let mut cluster = samples::healthy();
+            if second < 60 && second % 30 < 26 {
+                let progress = Progress { apply_stalled: STALL_AFTER, ..Progress::default() };
+                cluster.members[2].progress = Value::Known(progress);
+            }
+            cluster
+        });
+        assert_eq!(first_healthy(&states), Some(55 + 10));
     }
 
     #[test]
