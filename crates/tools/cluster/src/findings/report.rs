@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Definition, RULES};
-use super::service::Service;
+use super::service::{self, Service};
 use super::{
     FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, backup, contradiction, coverage,
     load, other_hosts,
@@ -385,6 +385,7 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
         report.add(definition, (definition.check)(snapshot, thresholds), snapshot);
     }
     load::attribute_slowness(&mut report, snapshot);
+    service::report_the_rest(&mut report, snapshot);
     report.findings = report.findings.into_iter().map(|it| it.with_a_next_step(snapshot)).collect();
     other_hosts::add(&mut report, snapshot, thresholds);
     report.findings.extend(backup::hosts_without_agent(snapshot));

@@ -1,6 +1,20 @@
-//! Decides for each listed member whether it was seen to serve. The verdict follows from that.
+//! Decides for each listed member whether it was seen to serve. The verdict follows from that, and a member that does
+//! not serve gets a finding even if no rule knows why.
 
+use super::{Finding, Report, Rule, Severity};
 use quorate_observe::{ClusterSnapshot, Fault, MemberSnapshot, MemberState, Reach, Reachability};
+
+/// The rules whose findings say that a member does not serve. Others, such as an expiry, merely name it.
+const SERVICE_RULES: [Rule; 8] = [
+    Rule::MemberUp,
+    Rule::MemberAccess,
+    Rule::MemberStarted,
+    Rule::Stall,
+    Rule::Serving,
+    Rule::LeaderAgreement,
+    Rule::OneCluster,
+    Rule::Consistency,
+];
 
 /// From the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,5 +64,51 @@ impl Service {
         let members = cluster.members.iter().map(|member| Self::of(member, model));
         let endpoint = cluster.has_pending_endpoint.then_some(Self::Pending);
         members.chain(endpoint).max().unwrap_or(Self::Pending)
+    }
+}
+
+/// The rules leave some members to each other, and each may lack its input. This adds the findings that are then missing.
+pub(super) fn report_the_rest(report: &mut Report, cluster: &ClusterSnapshot) {
+    for member in &cluster.members {
+        let name = member.label();
+        // An outage is the finding of all members that respond.
+        let shares_outage =
+            member.state.is_reached() && report.reachability.quorum != Reach::Working;
+        let finding = match Service::of(member, &report.reachability) {
+            Service::Seen | Service::Pending => continue,
+            _ if shares_outage => continue,
+            Service::Paused => Finding::new(
+                Rule::Serving,
+                Severity::Info,
+                format!("{name} is paused by a defragmentation"),
+            )
+            .advice("Wait for it to finish."),
+            Service::Fails => Finding::new(
+                Rule::Serving,
+                Severity::Warning,
+                format!("{name} was not seen to serve this cluster"),
+            )
+            .evidence(describe(member))
+            .advice("Read its log. Do not stop or remove another member meanwhile."),
+        };
+        let is_own =
+            |it: &Finding| SERVICE_RULES.contains(&it.rule) && it.members.contains(&member.id);
+        if report.findings.iter().any(|it| is_own(it) && it.severity <= finding.severity) {
+            continue;
+        }
+        // That rule's note would say that the member is fine.
+        report.findings.retain(|it| !(is_own(it) && it.rule == Rule::MemberUp));
+        report.passed.retain(|it| it.rule != Rule::Serving);
+        report.findings.push(finding.about([member.id]).symptom());
+    }
+}
+
+fn describe(member: &MemberSnapshot) -> String {
+    if member.client_urls.is_empty() {
+        "it has not published a client URL, which a member does before it first serves".to_owned()
+    } else if member.is_stalled() {
+        "it has stopped applying entries".to_owned()
+    } else {
+        format!("its state is: {}", member.state.label())
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use quorate_observe::{ClusterSnapshot, MemberState, Value, samples};
+use quorate_observe::{ClusterSnapshot, MemberState, Progress, STALL_AFTER, Value, samples};
 
 const SINCE: Duration = Duration::from_secs(1);
 
@@ -66,4 +66,21 @@ fn a_defragmentation_is_neither_healthy_nor_an_alarm() {
         (ClusterState::Defragmenting, 0),
         "{report:#?}"
     );
+}
+
+#[test]
+fn a_member_that_no_rule_reports_still_has_a_finding() {
+    let joining = changed(samples::unreachable(), |cluster| cluster.members[2].client_urls.clear());
+    let stalled = changed(samples::healthy(), |cluster| {
+        let progress = Progress { apply_stalled: STALL_AFTER, ..Progress::default() };
+        cluster.members[2].progress = Value::Known(progress);
+        cluster.members[2].lag = Value::unknown("leader unknown");
+    });
+    for cluster in [joining, stalled] {
+        let findings = evaluate(&cluster, &Thresholds::default()).findings;
+        let own = findings.iter().filter(|it| it.members == [samples::IDS[2]]);
+        let titles = Vec::from_iter(own.map(|it| it.title.as_str()));
+        assert_eq!(titles, ["n3 was not seen to serve this cluster"]);
+        assert_eq!(verdict(&cluster), (ClusterState::Degraded, 1));
+    }
 }
