@@ -3,7 +3,7 @@
 //! A snapshot that etcd 3.4 has restored keeps the old members in its database, and etcd 3.6 lists them although Raft does
 //! not have them. Removing such a member crashes every real one.
 
-use super::{Finding, Report, Rule, Severity, Topic};
+use super::{Finding, Remedy, Report, Rule, Severity, Topic};
 use quorate_observe::{ClusterSnapshot, Reach};
 
 /// These rules advise adding, removing or replacing a member.
@@ -38,6 +38,15 @@ pub(super) fn withhold_advice(report: &mut Report, cluster: &ClusterSnapshot) {
         other.advice =
             format!("Do not remove or replace it: {title}. Check on its host whether it runs.");
         other.remedies.clear();
+    }
+    for other in
+        report.findings.iter_mut().filter(|it| it.remedies.iter().any(Remedy::changes_members))
+    {
+        other.advice = format!(
+            "Do not change the members or their data yet: {title}. After that: {}",
+            other.advice
+        );
+        other.remedies.retain(|remedy| !remedy.changes_members());
     }
     report.findings.push(Finding { topic: Some(Topic::Contradiction), ..finding });
 }

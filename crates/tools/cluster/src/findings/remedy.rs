@@ -53,6 +53,23 @@ impl Remedy {
         Self { title: Title { action, ..remedy.title.clone() }, ..remedy }
     }
 
+    /// Whether it changes the member list, or replaces a member's data.
+    pub(super) fn changes_members(&self) -> bool {
+        let is_wizard = |step: &Step| matches!(step, Step::Recover(_) | Step::Rejoin(_));
+        self.steps.iter().any(is_wizard)
+            || matches!(
+                self.act,
+                Some(
+                    Operation::AddMember { .. }
+                        | Operation::Promote { .. }
+                        | Operation::Remove { .. }
+                        | Operation::Replace { .. }
+                        | Operation::RepairMember { .. }
+                        | Operation::UpdatePeerUrls { .. }
+                )
+            )
+    }
+
     /// Replaces a member whose data differs. A pod of the chart rejoins automatically, and a repair would compete with that.
     pub(super) fn repair(
         cluster: &ClusterSnapshot,

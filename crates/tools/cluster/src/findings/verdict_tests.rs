@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use quorate_observe::{ClusterSnapshot, MemberState, Progress, STALL_AFTER, Value, samples};
+use quorate_observe::{
+    ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Progress, STALL_AFTER, Value, samples,
+};
 
 const SINCE: Duration = Duration::from_secs(1);
 
@@ -83,4 +85,23 @@ fn a_member_that_no_rule_reports_still_has_a_finding() {
         assert_eq!(titles, ["n3 was not seen to serve this cluster"]);
         assert_eq!(verdict(&cluster), (ClusterState::Degraded, 1));
     }
+}
+
+/// Two of four voters seem to be down, while writes commit.
+fn contradictory() -> ClusterSnapshot {
+    changed(samples::one_down(), |cluster| {
+        let ghost = MemberSnapshot { id: MemberId(7), ..cluster.members[2].clone() };
+        cluster.members.push(ghost);
+    })
+}
+
+#[test]
+fn no_rule_advises_a_change_of_the_members_during_a_contradiction() {
+    let cluster = changed(contradictory(), |cluster| {
+        cluster.audit.former_members = vec!["http://10.0.0.9:2379".into()]
+    });
+    let report = evaluate(&cluster, &Thresholds::default());
+    let finding = report.findings.iter().find(|it| it.rule == Rule::OneCluster).unwrap();
+    assert!(finding.advice.starts_with("Do not change the members"), "{finding:#?}");
+    assert!(!format!("{:?}", finding.remedies).contains("rejoin"), "{finding:#?}");
 }
