@@ -28,6 +28,7 @@ mod order;
 mod other_hosts;
 mod outsiders;
 mod pod;
+mod promises;
 mod quorum;
 mod reachable;
 mod recovery;

@@ -7,7 +7,7 @@ use super::rules::{Definition, RULES};
 use super::service::{self, Service};
 use super::{
     FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, backup, contradiction, coverage,
-    load, other_hosts,
+    load, other_hosts, promises,
 };
 use crate::audit::{Gap, GapKind};
 use quorate_observe::{ClusterSnapshot, Measure, MemberId, Reach, Reachability, Value};
@@ -393,6 +393,7 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
     report.state = ClusterState::of(snapshot, &report.reachability, has_warnings);
     report.fold(snapshot);
+    debug_assert_eq!(promises::breach(&report, snapshot), None, "{report:#?}");
     report
 }
 

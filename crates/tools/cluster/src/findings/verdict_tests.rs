@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use super::promises::{Breach, breach};
 use super::*;
+use crate::plan::Operation;
 use quorate_observe::{
     ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Progress, STALL_AFTER, Value, samples,
 };
@@ -104,4 +106,31 @@ fn no_rule_advises_a_change_of_the_members_during_a_contradiction() {
     let finding = report.findings.iter().find(|it| it.rule == Rule::OneCluster).unwrap();
     assert!(finding.advice.starts_with("Do not change the members"), "{finding:#?}");
     assert!(!format!("{:?}", finding.remedies).contains("rejoin"), "{finding:#?}");
+}
+
+#[test]
+fn each_broken_promise_is_noticed() {
+    let after = |cluster: ClusterSnapshot, spoil: fn(&mut Report)| {
+        let mut report = evaluate(&cluster, &Thresholds::default());
+        spoil(&mut report);
+        breach(&report, &cluster)
+    };
+    let third = samples::IDS[2];
+    let pending = changed(samples::healthy(), |it| it.members[2].state = MemberState::NotPolled);
+    assert_eq!(
+        after(pending, |it| it.state = ClusterState::Healthy),
+        Some(Breach::HealthyWithout(third))
+    );
+    assert_eq!(
+        after(samples::one_down(), |it| it.findings.clear()),
+        Some(Breach::Unreported(third))
+    );
+    let conceal: fn(&mut Report) = |report| report.findings.retain(|it| it.rule != Rule::Quorum);
+    let advise_removal: fn(&mut Report) = |report| {
+        let act = Some(Operation::Remove { member: MemberId(7) });
+        report.findings[0].remedies.push(Remedy { act, ..Remedy::manual("remove it") });
+    };
+    for spoil in [conceal, advise_removal] {
+        assert_eq!(after(contradictory(), spoil), Some(Breach::Contradiction));
+    }
 }
