@@ -109,7 +109,7 @@ fn findings(cluster: &ClusterSnapshot, all: &[Certificate]) -> Vec<Finding> {
         let evidence: Vec<String> = alike.iter().map(|cert| evidence(defect, cert)).collect();
         let is_forecast =
             defect == Defect::Expiry && alike.iter().all(|it| it.not_after > cluster.at);
-        let nature = if is_forecast { Nature::Other } else { Nature::Cause };
+        let nature = if is_forecast { Nature::Forecast } else { Nature::Cause };
         let topic = (role == Role::Peer).then_some(Topic::PeerCertificate);
         let renewal = renewal(cluster, &owners, role).filter(|_| defect == Defect::Expiry);
         Finding { nature, topic, ..Finding::new(Rule::Certificate, severity, title) }

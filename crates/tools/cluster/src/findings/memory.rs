@@ -65,7 +65,7 @@ impl Memory {
                 None => report.findings.push(finding),
             }
         }
-        let has_problem = report.findings.iter().any(|it| it.severity < Severity::Info);
+        let has_problem = report.findings.iter().any(Finding::degrades);
         let is_missed = |it: &MemberSnapshot| {
             matches!(it.state, MemberState::Silent { .. }) && it.term.last().is_some()
         };
@@ -119,7 +119,8 @@ impl Memory {
         let unresponsive = unresponsive.map(|member| {
             // A member that refuses connections has exited, so it returns by a restart.
             let has_exited = matches!(member.state, MemberState::Dead { .. });
-            let finding = problems().find(|it| it.members.contains(&member.id) && !has_exited);
+            let finding = problems()
+                .find(|it| it.degrades() && it.members.contains(&member.id) && !has_exited);
             (Kind::Unresponsive(member.id), finding)
         });
         let others =
@@ -227,10 +228,8 @@ impl Fault {
         };
         let name = cluster.member(id)?.label();
         let is_settling = self.finding.is_some() && is_recent;
-        let is_reported = report
-            .findings
-            .iter()
-            .any(|it| it.severity < Severity::Info && it.members.contains(&id));
+        let is_reported =
+            report.findings.iter().any(|it| it.degrades() && it.members.contains(&id));
         let finding = |title| {
             Finding::new(Rule::MemberUp, Severity::Warning, title)
                 .about([id])
@@ -359,6 +358,16 @@ mod tests {
             cluster
         });
         assert_eq!(first_healthy(&states), Some(55 + 10));
+    }
+
+    #[test]
+    fn a_forecast_neither_degrades_nor_hides_a_member_that_settles() {
+        let states = watch(15, |second| {
+            let mut cluster = if second == 0 { with_third(HUNG) } else { samples::healthy() };
+            cluster.members[2].open_files = Value::Known(60_000);
+            cluster
+        });
+        assert_eq!(first_healthy(&states), Some(10));
     }
 
     #[test]

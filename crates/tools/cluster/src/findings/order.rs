@@ -23,6 +23,8 @@ pub enum Nature {
     Cause,
     /// Only that it is.
     Symptom,
+    /// Nothing has failed yet.
+    Forecast,
     Other,
 }
 

@@ -141,6 +141,15 @@ impl Finding {
         Self { nature: Nature::Symptom, ..self }
     }
 
+    /// Whether the cluster counts as degraded because of it. A warning about the future only changes the exit code.
+    pub(super) fn degrades(&self) -> bool {
+        match self.severity {
+            Severity::Critical => true,
+            Severity::Warning => self.nature != Nature::Forecast,
+            Severity::Info => false,
+        }
+    }
+
     /// Whether both describe the same problem, possibly with different measurements.
     pub fn is_same(&self, other: &Self) -> bool {
         self.rule == other.rule && self.subject == other.subject
@@ -151,7 +160,7 @@ impl Finding {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterState {
-    /// Writes commit, every member was seen to serve, and there are no warnings.
+    /// Writes commit, every member was seen to serve, and any warning is about the future.
     Healthy,
     /// As healthy, but a defragmentation pauses a member.
     Defragmenting,
@@ -184,12 +193,12 @@ impl ClusterState {
         }
     }
 
-    /// `has_warnings` says whether there is any warning or critical finding.
-    fn of(cluster: &ClusterSnapshot, model: &Reachability, has_warnings: bool) -> Self {
+    /// `is_degraded` says whether any finding [degrades](Finding::degrades) the cluster.
+    fn of(cluster: &ClusterSnapshot, model: &Reachability, is_degraded: bool) -> Self {
         let is_reached = cluster.members.iter().any(|member| member.state.is_reached());
         let has_leader = matches!(cluster.leader.known(), Some(Some(_)));
         let of_working = || match Service::worst(cluster, model) {
-            _ if has_warnings => Self::Degraded,
+            _ if is_degraded => Self::Degraded,
             Service::Fails => Self::Degraded,
             _ if cluster.is_committing.known() != Some(&true) => Self::Unconfirmed,
             Service::Pending => Self::MembersUnconfirmed,
@@ -329,7 +338,10 @@ impl Report {
         if gaps.is_empty() && findings.as_ref().is_some_and(Vec::is_empty) {
             self.passed.push(Passed { rule, statement });
         }
-        self.findings.extend(findings.unwrap_or_default());
+        self.findings.extend(findings.into_iter().flatten().map(|finding| {
+            let nature = if definition.is_forecast { Nature::Forecast } else { finding.nature };
+            Finding { nature, ..finding }
+        }));
         let entry = |Gap { reason, remedy, kind }| {
             let kind = if definition.can_warn { kind } else { GapKind::Harmless };
             NotChecked { rule, reason, remedy, kind }
@@ -390,8 +402,8 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     other_hosts::add(&mut report, snapshot, thresholds);
     report.findings.extend(backup::hosts_without_agent(snapshot));
     contradiction::withhold_advice(&mut report, snapshot);
-    let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
-    report.state = ClusterState::of(snapshot, &report.reachability, has_warnings);
+    let is_degraded = report.findings.iter().any(Finding::degrades);
+    report.state = ClusterState::of(snapshot, &report.reachability, is_degraded);
     report.fold(snapshot);
     debug_assert_eq!(promises::breach(&report, snapshot), None, "{report:#?}");
     report

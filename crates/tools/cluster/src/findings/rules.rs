@@ -21,6 +21,8 @@ pub(super) struct Definition {
     pub(super) input: Option<Input>,
     /// Whether it can report more than an info finding, and so change the verdict.
     pub(super) can_warn: bool,
+    /// Whether it only reports a limit that has not been reached.
+    pub(super) is_forecast: bool,
     pub(super) causality: Causality,
 }
 
@@ -78,7 +80,15 @@ impl Rule {
 }
 
 const fn rule(rule: Rule, check: Check, passed: &'static str) -> Definition {
-    Definition { rule, check, passed, input: None, can_warn: true, causality: UNRELATED }
+    Definition {
+        rule,
+        check,
+        passed,
+        input: None,
+        can_warn: true,
+        is_forecast: false,
+        causality: UNRELATED,
+    }
 }
 
 impl Definition {
@@ -105,6 +115,10 @@ impl Definition {
     /// Marks a rule whose findings are all informational.
     const fn info_only(self) -> Self {
         Self { can_warn: false, ..self }
+    }
+
+    const fn forecast(self) -> Self {
+        Self { is_forecast: true, ..self }
     }
 
     const fn needs(self, input: Input) -> Self {
@@ -158,7 +172,8 @@ pub(super) const RULES: &[Definition] = &[
     rule(Rule::MemberLists, members::lists_agree, "the members agree on the member list").needs(status),
     rule(Rule::Learner, learners::learner, "no learner is waiting to be promoted").info_only(),
     rule(Rule::Alarm, space::alarm, "no alarm is active"),
-    rule(Rule::Quota, space::quota, "no database is close to its quota").needs(|m| fresh(&m.db_quota).filter(|_| !m.has_no_quota())),
+    rule(Rule::Quota, space::quota, "no database is close to its quota").needs(|m| fresh(&m.db_quota).filter(|_| !m.has_no_quota()))
+        .forecast(),
     rule(Rule::Fragmentation, space::fragmentation, "no large database is mostly free space").needs(status).info_only(),
     rule(Rule::Compaction, counters::compaction, "old revisions are not piling up").info_only(),
     rule(Rule::LargeReads, load::large_reads, "recent reads were small on average").needs(|m| fresh(&m.load)),
@@ -185,7 +200,8 @@ pub(super) const RULES: &[Definition] = &[
         .role(Role::Certificate),
     rule(Rule::AnonymousAccess, exposure::anonymous_access, "clients without credentials are rejected").needs(status).info_only(),
     rule(Rule::Clock, host::clock, "the members' clocks agree with this host's").needs(|m| fresh(&m.clock_ahead_seconds)).info_only(),
-    rule(Rule::Files, host::files, "no member is close to its open file limit").needs(|m| fresh(&m.open_files)),
+    rule(Rule::Files, host::files, "no member is close to its open file limit").needs(|m| fresh(&m.open_files))
+        .forecast(),
     rule(Rule::Metrics, exposure::metrics, "every responding member's metrics are readable").info_only(),
     rule(Rule::Backup, backup::backup, "there is a recent backup"),
 ];

@@ -6,7 +6,8 @@ use super::promises::{Breach, breach};
 use super::*;
 use crate::plan::Operation;
 use quorate_observe::{
-    ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Progress, STALL_AFTER, Value, samples,
+    CertificateRole, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Progress, STALL_AFTER,
+    Value, samples,
 };
 
 const SINCE: Duration = Duration::from_secs(1);
@@ -133,4 +134,20 @@ fn each_broken_promise_is_noticed() {
     for spoil in [conceal, advise_removal] {
         assert_eq!(after(contradictory(), spoil), Some(Breach::Contradiction));
     }
+}
+
+#[test]
+fn a_warning_about_the_future_leaves_the_cluster_healthy() {
+    let with_days = |days| {
+        let mut cluster = samples::healthy();
+        let certificate =
+            samples::certificate(CertificateRole::Server, Some(samples::IDS[0]), days);
+        cluster.audit.certificates.as_mut().unwrap().result.found.push(certificate);
+        verdict(&cluster)
+    };
+    assert_eq!(with_days(19), (ClusterState::Healthy, 1));
+    assert_eq!(with_days(-1), (ClusterState::Degraded, 2));
+    let filling =
+        changed(samples::healthy(), |it| it.members[0].db_size = Value::Known(1_700 << 20));
+    assert_eq!(verdict(&filling), (ClusterState::Healthy, 1));
 }
