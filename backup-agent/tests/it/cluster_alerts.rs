@@ -292,8 +292,7 @@ async fn certificates_that_will_soon_expire_are_reported_once() {
         .with("--key", text(&own.key));
     let agents = cluster.client_urls().into_iter().map(|url| agent.with("--endpoints", &url));
     let mut fleet = Fleet::start(Vec::from_iter(agents), &QUICK).await;
-    let expected =
-        ["server certificate of m1, m2, m3 expires in 9d", "peer certificate", "Renew it"];
+    let expected = ["server and peer certificate of m1, m2, m3 expires in 9d", "Renew it"];
     assert_shows(&fleet.text_of("certificate_expiring").await, &expected);
     fleet.restart(0).await;
     sleep(Duration::from_secs(12)).await;

@@ -161,6 +161,25 @@ fn expiry_of_each_kind_of_certificate() {
 }
 
 #[test]
+fn a_certificate_with_several_roles_is_one_finding() {
+    let with_peer_days = |days| {
+        report(|s| {
+            for id in IDS {
+                add(s, samples::certificate(Role::Server, Some(id), 19));
+                add(s, samples::certificate(Role::Peer, Some(id), days));
+            }
+            add(s, samples::certificate(Role::Client, None, 19));
+        })
+        .findings
+    };
+    let findings = with_peer_days(19);
+    let [only] = &findings[..] else { panic!("{findings:#?}") };
+    assert_eq!(only.title, "server and peer certificate of n1, n2, n3 expires in 19d");
+    assert_eq!(only.evidence.matches("valid until").count(), 1, "{}", only.evidence);
+    assert_eq!(with_peer_days(9).len(), 2);
+}
+
+#[test]
 fn names_and_usage_of_certificates() {
     let peer = samples::certificate(Role::Peer, Some(IDS[2]), 90);
     let with = |certificate| found(|s| add(s, certificate));

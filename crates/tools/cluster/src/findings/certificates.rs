@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use quorate_advice::Step;
 use quorate_host::examination::tls;
 
@@ -13,6 +13,9 @@ use crate::audit::{Certificate, CertificateRole as Role};
 use quorate_advice::text::ago;
 use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState};
 
+/// An installer issues a member's certificates within this time.
+const ISSUED_TOGETHER: SignedDuration = SignedDuration::from_mins(1);
+
 /// What is wrong with a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Defect {
@@ -20,6 +23,13 @@ enum Defect {
     NotYetValid,
     Name,
     Usage,
+}
+
+impl Defect {
+    /// Such a defect is the same in every role.
+    fn is_about_time(self) -> bool {
+        matches!(self, Self::Expiry | Self::NotYetValid)
+    }
 }
 
 pub(super) fn certificates(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
@@ -82,45 +92,99 @@ pub(super) fn has_lapsed_peer_certificate(
     })
 }
 
-/// Certificates are usually issued and renewed together, so those with the same problem share a finding.
-fn findings(cluster: &ClusterSnapshot, all: &[Certificate]) -> Vec<Finding> {
-    let mut groups: BTreeMap<(Defect, Role, Severity), Vec<&Certificate>> = BTreeMap::new();
-    for certificate in
-        all.iter().filter(|cert| cert.member.is_none_or(|id| cluster.member(id).is_some()))
-    {
-        for (defect, severity) in defects(cluster, certificate) {
-            groups.entry((defect, certificate.role, severity)).or_default().push(certificate);
-        }
+/// The certificates of one role that have the same problem. They are usually issued and renewed together.
+struct Group<'a> {
+    defect: Defect,
+    role: Role,
+    severity: Severity,
+    alike: Vec<&'a Certificate>,
+    /// The other roles in which the same certificates have that problem.
+    also: Vec<Role>,
+}
+
+impl Group<'_> {
+    /// Whether renewing these certificates renews the others too. The tools see no file names from afar, so a member's
+    /// certificates count as one if they have one subject and issuer, and end together.
+    fn covers(&self, other: &Self) -> bool {
+        let has_twin = |theirs: &&Certificate| {
+            self.alike.iter().any(|ours| {
+                theirs.member.is_none_or(|id| ours.member == Some(id))
+                    && (&ours.subject, &ours.issuer) == (&theirs.subject, &theirs.issuer)
+                    && ours.not_after.duration_since(theirs.not_after).abs() < ISSUED_TOGETHER
+            })
+        };
+        let has_same_owners = other.role == Role::Client || self.alike.len() == other.alike.len();
+        self.defect == other.defect
+            && self.defect.is_about_time()
+            && self.severity <= other.severity
+            && self.role < other.role
+            && other.role != Role::Ca
+            && has_same_owners
+            && other.alike.iter().all(has_twin)
     }
-    let findings = groups.into_iter().map(|((defect, role, severity), alike)| {
+
+    fn finding(&self, cluster: &ClusterSnapshot) -> Finding {
+        let Self { defect, role, severity, .. } = *self;
+        let roles = Vec::from_iter(std::iter::once(role).chain(self.also.iter().copied()));
         let has_one =
-            |member: &&MemberSnapshot| alike.iter().any(|cert| cert.member == Some(member.id));
+            |member: &&MemberSnapshot| self.alike.iter().any(|cert| cert.member == Some(member.id));
         let owners: Vec<_> = cluster.members.iter().filter(has_one).collect();
         let of = if owners.is_empty() {
             String::new()
         } else {
             format!(" of {}", names(owners.clone()))
         };
-        let title = format!(
-            "{} certificate{of} {}",
-            role.label(),
-            title_suffix(defect, &alike, cluster.at)
-        );
-        let evidence: Vec<String> = alike.iter().map(|cert| evidence(defect, cert)).collect();
+        let is_for_peers = roles.contains(&Role::Peer);
+        let kind =
+            if role == Role::Server && is_for_peers { "server and peer" } else { role.label() };
+        let title =
+            format!("{kind} certificate{of} {}", title_suffix(defect, &self.alike, cluster.at));
         let is_forecast =
-            defect == Defect::Expiry && alike.iter().all(|it| it.not_after > cluster.at);
+            defect == Defect::Expiry && self.alike.iter().all(|it| it.not_after > cluster.at);
         let nature = if is_forecast { Nature::Forecast } else { Nature::Cause };
-        let topic = (role == Role::Peer).then_some(Topic::PeerCertificate);
+        let topic = is_for_peers.then_some(Topic::PeerCertificate);
         let renewal = renewal(cluster, &owners, role).filter(|_| defect == Defect::Expiry);
+        let own_use =
+            if self.also.contains(&Role::Client) { "It is also the file of --cert." } else { "" };
         Finding { nature, topic, ..Finding::new(Rule::Certificate, severity, title) }
             .about(owners.iter().map(|member| member.id))
             .subject(subject(defect, role, severity))
-            .evidence(evidence.join("; "))
-            .advice(advice(defect, role))
-            .and(&local_file(cluster, &owners, role).unwrap_or_default())
+            .evidence(self.evidence())
+            .advice(advice(defect, role, is_for_peers))
+            .and(&local_files(cluster, &owners, &roles).unwrap_or_default())
+            .and(own_use)
             .steps(cluster, "run", renewal)
-    });
-    findings.collect()
+    }
+
+    /// The title names the members, so their most urgent date is enough.
+    fn evidence(&self) -> String {
+        let mut shown = self.alike.clone();
+        if self.defect.is_about_time() && shown.iter().all(|cert| cert.member.is_some()) {
+            shown.sort_by_key(|cert| cert.not_after);
+            shown.truncate(1);
+        }
+        Vec::from_iter(shown.into_iter().map(|cert| evidence(self.defect, cert))).join("; ")
+    }
+}
+
+fn findings(cluster: &ClusterSnapshot, all: &[Certificate]) -> Vec<Finding> {
+    let mut by_problem: BTreeMap<(Defect, Role, Severity), Vec<&Certificate>> = BTreeMap::new();
+    for certificate in
+        all.iter().filter(|cert| cert.member.is_none_or(|id| cluster.member(id).is_some()))
+    {
+        for (defect, severity) in defects(cluster, certificate) {
+            by_problem.entry((defect, certificate.role, severity)).or_default().push(certificate);
+        }
+    }
+    let mut groups: Vec<Group<'_>> = Vec::new();
+    for ((defect, role, severity), alike) in by_problem {
+        let group = Group { defect, role, severity, alike, also: Vec::new() };
+        match groups.iter().position(|earlier| earlier.covers(&group)) {
+            Some(at) => groups[at].also.push(role),
+            None => groups.push(group),
+        }
+    }
+    groups.iter().map(|group| group.finding(cluster)).collect()
 }
 
 fn subject(defect: Defect, role: Role, severity: Severity) -> String {
@@ -130,7 +194,8 @@ fn subject(defect: Defect, role: Role, severity: Severity) -> String {
     }
 }
 
-/// Whether a finding of this rule is about the expiry of certificates with this role.
+/// Whether a finding of this rule is about the expiry of certificates with this role. One about both of a
+/// member's roles counts as the server's.
 pub(super) fn is_expiry_of(finding: &Finding, role: Role) -> bool {
     finding.subject == subject(Defect::Expiry, role, finding.severity)
 }
@@ -145,11 +210,20 @@ fn renewal(cluster: &ClusterSnapshot, owners: &[&MemberSnapshot], role: Role) ->
     local?.examined.renewal.clone().map(Step::Repair)
 }
 
-/// A sentence that names the file, if one of its owners is on this host.
-fn local_file(cluster: &ClusterSnapshot, owners: &[&MemberSnapshot], role: Role) -> Option<String> {
+/// A sentence that names the files, if one of their owners is on this host.
+fn local_files(
+    cluster: &ClusterSnapshot,
+    owners: &[&MemberSnapshot],
+    roles: &[Role],
+) -> Option<String> {
     let local = &owners.iter().find_map(|owner| cluster.local_member(owner.id))?.examined;
-    let file = local.certificates.get(if role == Role::Peer { tls::PEER } else { tls::SERVER })?;
-    Some(format!("On this host, the certificate is {}.", file.display()))
+    let settings = [(Role::Server, tls::SERVER), (Role::Peer, tls::PEER)];
+    let settings = settings.into_iter().filter(|(role, _)| roles.contains(role));
+    let files = settings.filter_map(|(_, setting)| local.certificates.get(setting));
+    let mut files = Vec::from_iter(files.map(|file| file.display().to_string()));
+    files.dedup();
+    (!files.is_empty())
+        .then(|| format!("On this host, the certificate is {}.", files.join(" and ")))
 }
 
 /// The defects of one certificate, each with its severity.
@@ -244,8 +318,11 @@ fn evidence(defect: Defect, certificate: &Certificate) -> String {
     format!("{subject} at {source} {fact}")
 }
 
-fn advice(defect: Defect, role: Role) -> String {
+fn advice(defect: Defect, role: Role, is_for_peers: bool) -> String {
     let problem = match (defect, role) {
+        (Defect::Expiry, Role::Server) if is_for_peers => {
+            "Clients and peers cannot connect after it expires. Renew it."
+        }
         (Defect::Expiry, Role::Server) => "Clients cannot connect after it expires. Renew it.",
         (Defect::Expiry, Role::Peer) => {
             "Open connections outlive it, but the member cannot rejoin after a restart or a network failure. Renew it."
@@ -264,6 +341,9 @@ fn advice(defect: Defect, role: Role) -> String {
         (Defect::Usage, _) => "Reissue it with that extended key usage.",
     };
     let install = match role {
+        Role::Server if is_for_peers => {
+            "Replace the files of --cert-file and --peer-cert-file, and their keys. No restart is needed."
+        }
         Role::Server => "Replace the files of --cert-file and --key-file. No restart is needed.",
         Role::Peer => {
             "Replace the files of --peer-cert-file and --peer-key-file. No restart is needed."
