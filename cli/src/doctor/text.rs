@@ -142,7 +142,7 @@ pub(super) fn render_upgrade(
 /// The members, the release and the size of the database.
 fn headline(diagnosis: &Diagnosis<'_>) -> String {
     let cluster = diagnosis.cluster;
-    let Some(quorum) = cluster.reachability().headline() else {
+    let Some(quorum) = quorate_cluster::findings::headline(cluster) else {
         return match diagnosis.report.findings.iter().any(|it| it.nature == Nature::Cause) {
             true if cluster.place().workload().is_some() => "no member's pod serves".into(),
             true => "this host's member does not serve, and no other was reached".into(),

@@ -1,6 +1,6 @@
 //! The cluster status in the header: a symbol, a label and the remaining fault tolerance.
 
-use quorate_cluster::findings::{ClusterState, Finding, Severity};
+use quorate_cluster::findings::{ClusterState, Finding, Severity, headline};
 use quorate_observe::ClusterSnapshot;
 use ratatui::style::Style;
 
@@ -44,5 +44,5 @@ pub fn verdict(world: &World) -> Verdict {
 
 /// Describes how many voters are alive and how many more can fail. `None` while that is unknown.
 pub fn votes(cluster: &ClusterSnapshot) -> Option<String> {
-    cluster.reachability().headline()
+    headline(cluster)
 }

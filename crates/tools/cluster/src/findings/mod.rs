@@ -41,6 +41,7 @@ mod settings;
 mod space;
 mod stall;
 mod step;
+mod survivor;
 mod thresholds;
 mod two_clusters;
 mod versions;
@@ -58,6 +59,7 @@ pub use report::{
 };
 pub use space::what_fills_the_database;
 pub use step::{doctor_command, has_unexamined_hosts, rejoin_command};
+pub use survivor::headline;
 pub use thresholds::Thresholds;
 
 pub(crate) use consistency::differs_from_a_voter;

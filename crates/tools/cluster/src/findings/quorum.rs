@@ -6,7 +6,7 @@ use super::learners::learner_finding;
 use super::local::has_unlisted_pod;
 use super::recovery::{advise_checks, advise_recovery, may_serve_unseen, peer_port};
 use super::{Finding, Rule, Severity, Thresholds, Topic, Verdict};
-use super::{step, two_clusters};
+use super::{step, survivor, two_clusters};
 use crate::audit::Gap;
 use quorate_observe::{
     ClusterSnapshot, Evidence, MemberSnapshot, Quorum, Reach, Reachability, Tolerance,
@@ -65,9 +65,10 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         // The rules about the leader report why nothing is served.
         (Reach::Unknown, None) => return Verdict::NoInput("linearizable reads fail".into()),
         (_, Some(Tolerance { at_most: 0, .. })) if votes.voters == 1 => {
-            let title = "no fault tolerance: the cluster has a single voter";
+            let former_size = survivor::former_size(snapshot);
+            let title = format!("no fault tolerance: the cluster has a single voter{former_size}");
             let advice = "Grow the cluster to three members. Until then, take regular backups.";
-            with_more_hosts(snapshot, finding(Severity::Info, title, advice))
+            with_more_hosts(snapshot, finding(Severity::Info, &title, advice))
         }
         (_, Some(Tolerance { at_most: 0, .. })) if votes.voters == 2 && votes.up == 2 => {
             let title = "no fault tolerance: the cluster has only two voters";
