@@ -42,7 +42,15 @@ impl Guard {
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
         let cluster = inspect(session, needs_comparison).await?;
-        let plan = plan(&cluster);
+        self.confirm_with_warnings(session, plan(&cluster))
+    }
+
+    /// Like [`Guard::confirm`], for a plan that is already built.
+    pub fn confirm_with_warnings(
+        self,
+        session: &Session,
+        plan: Plan,
+    ) -> Outcome<Option<ConfirmedPlan>> {
         // A dry run shows warnings in the plan, and a blocked plan reports only why it is blocked.
         if !self.dry_run && !plan.is_blocked() {
             let warnings = plan.checks.iter().filter(|check| check.verdict == Verdict::Warns);
@@ -51,7 +59,7 @@ impl Guard {
         self.confirm_plan(session, plan)
     }
 
-    /// Like [`Guard::confirm`], for a plan that is already built. Prints no warnings.
+    /// Like [`Guard::confirm_with_warnings`], but prints no warnings.
     pub fn confirm_plan(self, session: &Session, plan: Plan) -> Outcome<Option<ConfirmedPlan>> {
         if self.dry_run {
             print_dry_run(&plan, session)?;

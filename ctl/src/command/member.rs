@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome, exit};
 use crate::go::quote;
 use crate::print::{Format, Output};
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_cluster::plan::{self, ConfirmedPlan, Operation, StepOutput};
+use quorate_cluster::plan::{self, ConfirmedPlan, Operation, Plan, StepOutput};
 use quorate_net::MemberUrl;
 use quorate_observe::{ClusterSnapshot, MemberId};
 use std::ffi::OsString;
@@ -105,9 +105,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let id = only_member(&id, session).await?;
             let urls = split_urls(&peer_urls)?;
             if guard.is_enabled() {
-                let update = Operation::UpdatePeerUrls { member: MemberId(id), peer_urls: urls };
-                let confirmed =
-                    guard.confirm(session, |cluster| plan::plan(cluster, &update)).await?;
+                let plan = plan_update(MemberId(id), urls, session).await?;
+                let confirmed = guard.confirm_with_warnings(session, plan)?;
                 return apply(confirmed, id, session).await;
             }
             let response = cluster.member_update(id, urls).await?;
@@ -133,6 +132,14 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             session.printer.print(&Output::MemberList(response))
         }
     }
+}
+
+async fn plan_update(member: MemberId, peer_urls: Vec<String>, session: &Session) -> Outcome<Plan> {
+    let cluster = guard::inspect(session, |_| false).await?;
+    let unresolved = plan::unresolved_peer_name(&cluster, member, &peer_urls).await;
+    let mut update = plan::plan(&cluster, &Operation::UpdatePeerUrls { member, peer_urls });
+    update.checks.extend(unresolved);
+    Ok(update)
 }
 
 async fn only_member(arguments: &[OsString], session: &Session) -> Outcome<u64> {

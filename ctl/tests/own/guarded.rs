@@ -80,6 +80,15 @@ fn guarded_membership_changes() {
 }
 
 #[test]
+fn a_peer_name_that_does_not_resolve_is_rejected() {
+    let lab = Lab::quorate(1);
+    let update =
+        ["member", "update", "m1", "--peer-urls=http://mistyped.invalid:2380", "--guarded"];
+    lab.ctl(&update).assert_fails("mistyped.invalid does not resolve");
+    assert!(!lab.ok(&["member", "list"]).contains("mistyped"));
+}
+
+#[test]
 fn members_are_selected_by_name() {
     let lab = Lab::quorate(1);
     let list = lab.json(&["member", "list"]);

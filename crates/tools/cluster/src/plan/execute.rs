@@ -4,9 +4,11 @@ use quorate_client::{Client, ClientError, Code, EtcdError, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 
 use super::operation::KeyScope;
-use super::{Action, Runner, Target, compaction, consistency, files, writable};
+use super::{
+    Action, Runner, Target, Verdict, compaction, consistency, files, unresolved_peer_name, writable,
+};
 use crate::membership::{self, Attempt};
-use quorate_observe::AlarmKind;
+use quorate_observe::{AlarmKind, MemberId};
 
 /// The result of a successful step.
 #[derive(Debug)]
@@ -119,9 +121,7 @@ pub(super) async fn execute(
                 Attempt::NotYet(reason) => Err(StepError::Refused(reason)),
             }
         }
-        Action::UpdatePeerUrls { id, peer_urls } => {
-            Ok(StepOutput::Updated(cluster.member_update(id.0, peer_urls.clone()).await?))
-        }
+        Action::UpdatePeerUrls { id, peer_urls } => update_peer_urls(runner, *id, peer_urls).await,
         Action::Compact { revision, wait_for } => {
             compaction::compact(runner, *revision, wait_for).await?;
             summary("compacted")
@@ -150,6 +150,21 @@ pub(super) async fn execute(
             Err(StepError::Refused("this step needs a cluster snapshot".into()))
         }
     }
+}
+
+/// The dashboard plans without DNS, so the names are checked here.
+async fn update_peer_urls(
+    runner: &Runner,
+    id: MemberId,
+    peer_urls: &[String],
+) -> Result<StepOutput, StepError> {
+    let snapshot = runner.poll_except(Some(id)).await;
+    let check = unresolved_peer_name(&snapshot, id, peer_urls).await;
+    if let Some(check) = check.filter(|check| check.verdict == Verdict::Blocks) {
+        return Err(StepError::Refused(check.found));
+    }
+    let cluster = runner.client().cluster();
+    Ok(StepOutput::Updated(cluster.member_update(id.0, peer_urls.to_vec()).await?))
 }
 
 /// Revokes a lease unless it now has more keys than the plan counted.

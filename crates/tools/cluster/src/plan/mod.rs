@@ -21,6 +21,7 @@ mod members;
 mod min_gain;
 mod nospace;
 mod operation;
+mod peer_names;
 mod preconditions;
 mod progress;
 mod promote;
@@ -51,6 +52,7 @@ pub(crate) use nospace::{
 };
 pub(crate) use operation::advised_step;
 pub use operation::{KeyScope, Operation, plan};
+pub use peer_names::unresolved_peer_name;
 pub use progress::Progress;
 pub use promote::promote as member_promote;
 pub(crate) use promote::{doubt_about_learner, ready_share};
