@@ -15,8 +15,9 @@ use crate::bench::command_cost::Cost;
 
 /// A prefix must follow.
 pub const GET: &str = "etcdctl $CLUSTER --command-timeout 1h get --prefix";
-/// How long the other client's latency is measured without a scan.
-const BASELINE_TIME: Duration = Duration::from_secs(3);
+/// Without a scan, the other client's latency is measured for about as long as with one, so that both include etcd's
+/// periodic work.
+const BASELINE_PER_KEY: Duration = Duration::from_micros(60);
 /// The folder `/app/` has this row near the end of its first screen.
 const LATE_ROW: &str = "tenant-30";
 
@@ -93,7 +94,7 @@ fn peer(
         return scan(scene);
     }
     let mut measurement = scene.measure(load, || {
-        std::thread::sleep(BASELINE_TIME);
+        std::thread::sleep(BASELINE_PER_KEY * u32::try_from(scene.n_keys)?);
         Ok(Cost::default())
     })?;
     measurement.retain(|figure, _| *figure == Figure::P99Ms);
