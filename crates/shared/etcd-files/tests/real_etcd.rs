@@ -480,7 +480,7 @@ fn only_files_without_a_leaders_entry_are_unused() {
     let cluster = InitialCluster::new(&founders, "").unwrap();
     for (restored_index, is_unused) in [(None, true), (Some(1), false)] {
         let id = cluster.members[0].id;
-        let options = wal::Options::default();
+        let options = wal::Options { prepare_ahead: false, ..Default::default() };
         create_log(Arc::new(OsDisk), &data_dir.wal(), &cluster, id, restored_index, options)
             .unwrap();
         assert_eq!(data_dir.is_unused(), is_unused);

@@ -121,7 +121,7 @@ fn a_wrong_line_in_the_list_of_founders_is_edited_and_not_recovered() {
     let both_values = ["different lists of founders", ":2830", &site.lab.hosts[2].peer_url()];
     site.assert_shows(0, &both_values);
     site.on(0, "sed -i s/2830/2380/ /etc/default/etcd; systemctl restart --no-block etcd; sleep 3");
-    let report = site.assert_shows(0, &["keeps the list of founders", "It has stored no keys"]);
+    let report = site.assert_shows(0, &["keeps the list of founders", "which holds no keys"]);
     obey(&mut site, "node1", &report);
     site.on(0, START);
     site.lab.write_keys(0, 1).unwrap();
@@ -134,8 +134,8 @@ fn a_database_is_torn_at_the_first_start() {
     site.keys.clear();
     let tear = "systemctl stop etcd; rm -r $data/wal; head -c 16384 /dev/zero > $data/snap/db";
     site.on(0, &format!("{PRELUDE}\n{tear}\n{START}"));
-    site.assert_shows(0, &["its first start was interrupted"]);
-    site.travel(literal_person());
+    site.assert_shows(0, &["an interrupted first start", "if the cluster has had keys"]);
+    site.travel(Person { knows: vec!["this cluster is new"], ..literal_person() });
 }
 
 /// The operator has moved the member's settings to another port, and then the other hosts are lost.

@@ -3,6 +3,7 @@
 //! Nothing here takes a lock. The log is append-only, and a read of the database is repeated until no commit overlaps it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,29 +138,30 @@ impl DataDir {
         let has_no_snapshot = snap::list(&self.snap()).is_ok_and(|files| files.is_empty());
         is_small
             && has_no_snapshot
-            && self.has_no_keys()
+            && self.has_never_served()
             && self.has_only_founders().unwrap_or(false)
     }
 
-    /// A database that was torn while it was created has none either.
-    fn has_no_keys(&self) -> bool {
-        let first_key = |database: Database| match database.bucket(bucket::KEY)? {
-            Some(keys) => keys.first(),
-            None => Ok(None),
+    /// A database that was torn while it was created shows no sign of that either.
+    fn has_never_served(&self) -> bool {
+        let is_new = |database: Database| -> Result<bool> {
+            let keys = database.bucket(bucket::KEY)?;
+            let first_key = keys.map(|keys| keys.first()).transpose()?.flatten();
+            let members = read_members(&database)?;
+            Ok(first_key.is_none() && members.iter().all(|member| member.client_urls.is_empty()))
         };
-        match Database::open(&self.database()).and_then(first_key) {
-            Ok(first) => first.is_none(),
-            Err(error) => error.is_data_loss(),
-        }
+        let is_torn =
+            |error: Error| error.is_damaged() || matches!(error, Error::Unsupported { .. });
+        Database::open(&self.database()).map_or_else(is_torn, |it| is_new(it).unwrap_or(false))
     }
 
     /// The server founds a cluster with one change of members for each. A leader's first entry has a later term.
     fn has_only_founders(&self) -> Result<bool> {
-        let mut log = match self.open_log() {
-            // A log elsewhere may be on a disk that is not mounted.
-            Err(error) if error.is_not_found() => return Ok(self.wal_in_member().is_some()),
-            log => log?,
-        };
+        // A log elsewhere may be on a disk that is not mounted.
+        if self.wal().symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+            return Ok(self.wal_in_member().is_some());
+        }
+        let mut log = self.open_log()?;
         while let Some((record, _)) = log.next_record()? {
             match record {
                 Record::Snapshot(snapshot) if snapshot.index() > 0 => return Ok(false),

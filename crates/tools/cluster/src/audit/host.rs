@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::includes;
+use crate::findings::minor_and_patch;
 use quorate_observe::{
     Audit, ClusterId, ClusterSnapshot, HostMember, HostReport, MemberId, MemberSnapshot,
     MemberState, Port, Reach, Sighting, ask_peer, ask_stranger, probe_port,
@@ -252,7 +253,7 @@ async fn find_forwarded_urls(table: &mut Identity) {
 
 /// Whether its peer port is at the URL in its settings, and not at the one that the cluster lists. A loopback URL has a rule
 /// of its own, and other hosts may resolve a name that this one does not.
-async fn has_moved(table: &Identity) -> bool {
+async fn has_moved(cluster: &ClusterSnapshot, table: &Identity) -> bool {
     let (Some([old]), [new]) =
         (table.listed.as_ref().map(|it| &it.peer_urls[..]), &table.settings.peer_urls[..])
     else {
@@ -261,8 +262,13 @@ async fn has_moved(table: &Identity) -> bool {
     if old == new || is_loopback(old) || is_loopback(new) || table.data.is_none() {
         return false;
     }
+    // Since etcd 3.4, the peers' metrics show whether they reach it. A host often cannot reach its own public address.
+    let is_old = |it: &MemberSnapshot| {
+        it.version.known().and_then(|it| minor_and_patch(it)).is_some_and(|(minor, _)| minor < 4)
+    };
+    let has_no_witness = cluster.members.len() == 1 || cluster.members.iter().any(is_old);
     let is_gone = match table.sockets.get(old) {
-        Some(Socket::Foreign) if MemberUrl::new(old).ip().is_some() => {
+        Some(Socket::Foreign) if has_no_witness && MemberUrl::new(old).ip().is_some() => {
             probe_port(old).await != Some(Port::Open)
         }
         socket => socket.is_some_and(|socket| socket.is_dead_end()),
@@ -281,7 +287,7 @@ async fn probe(cluster: &ClusterSnapshot, config: &Config, local: &mut HostMembe
     }
     if found.state == State::Running {
         find_forwarded_urls(&mut found.identity).await;
-        local.has_moved = has_moved(&found.identity).await;
+        local.has_moved = has_moved(cluster, &found.identity).await;
     }
     if local.id.is_none() || found.initial_cluster.len() <= cluster.members.len() {
         return;

@@ -6,10 +6,10 @@ use crate::installation::{
     Installation, NextStart, SettingSource, host_root, is_same_file, null_separated,
 };
 use quorate_input::{parse_int, split_list};
-use quorate_net::MemberUrl;
+use quorate_net::{MemberUrl, is_wildcard};
 
 use crate::examination::fault::Fault;
-use crate::examination::listeners::{self, Socket, socket_at};
+use crate::examination::listeners;
 use crate::examination::reasons::{
     ADVERTISE_URL, CONFLICT, INVALID_SETTING, LISTEN_NAME, NO_CERTIFICATE, Next, UNKNOWN_FLAG,
 };
@@ -191,7 +191,14 @@ fn closed_url(
     listen: &str,
     advertise: &str,
 ) -> Option<Fault> {
-    let serves = |member: &Installation, url: &str| socket_at(member, listen, url) == Socket::Own;
+    let serves = |member: &Installation, url: &str| {
+        let wanted = MemberUrl::new(url);
+        split_list(member.value(listen)).any(|own| {
+            let listener = MemberUrl::new(own);
+            (listener.scheme, listener.port) == (wanted.scheme, wanted.port)
+                && (listener.host == wanted.host || is_wildcard(own) || wanted.ip().is_none())
+        })
+    };
     let is_peer = advertise.contains("peer");
     let used = if is_peer { &running.peer_urls } else { &running.advertised_client_urls };
     let is_kept = |url: &String| is_peer || next.advertised_client_urls.contains(url);

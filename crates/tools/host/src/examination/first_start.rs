@@ -6,7 +6,7 @@ use quorate_net::{MemberUrl, lookup_host_blocking};
 
 use crate::examination::fault::Fault;
 use crate::examination::identity::PEER_URLS;
-use crate::examination::listeners::{PEER_LISTENERS, socket_at};
+use crate::examination::listeners::{self, PEER_LISTENERS, Socket, socket_at};
 use crate::examination::reasons::{NAME, Next, PEER_URL};
 use crate::examination::settings::{self, INITIAL_CLUSTER, Places};
 use crate::installation::Installation;
@@ -32,7 +32,12 @@ fn padded_name(member: &Installation) -> Option<Fault> {
 /// All members share the list, so it is the name that changes.
 fn other_name(member: &Installation, list: &[(String, String)]) -> Option<Fault> {
     let names = Vec::from_iter(list.iter().map(|(name, _)| name.as_str()));
-    let at_own_url = list.iter().find(|(_, url)| member.peer_urls.contains(url));
+    // A URL that was copied with the settings would give it another member's name and ID.
+    let is_listed = names.contains(&member.name.as_str());
+    let worst = if is_listed { Socket::Own } else { Socket::Closed };
+    let at_own_url = list.iter().find(|(_, url)| {
+        member.peer_urls.contains(url) && socket_at(member, PEER_LISTENERS, url) <= worst
+    });
     match at_own_url {
         Some((name, url)) if *name != member.name => {
             let fault = Fault::of(&NAME)
@@ -40,7 +45,7 @@ fn other_name(member: &Installation, list: &[(String, String)]) -> Option<Fault>
                 .evidence(format!("Its name is {}, and the list has {name}={url}", member.name));
             Some(with_edit(fault, member, "name", name.clone()))
         }
-        None if !names.contains(&member.name.as_str()) => Some(Fault::of(&NAME).evidence(format!(
+        None if !is_listed => Some(Fault::of(&NAME).evidence(format!(
             "Its name is {}, and the list has {}",
             member.name,
             names.join(", ")
@@ -62,7 +67,7 @@ fn other_url(member: &Installation, list: &[(String, String)]) -> Option<Fault> 
         "It advertises {}, the list has {}, and it listens at {}",
         advertised.join(","),
         listed.join(","),
-        super::listeners::of(member, PEER_LISTENERS).join(",")
+        listeners::of(member, PEER_LISTENERS).join(",")
     ));
     let socket =
         |urls: &[String]| urls.iter().map(|url| socket_at(member, PEER_LISTENERS, url)).min();
@@ -109,6 +114,7 @@ mod tests {
             ("m1", right, right, None),
             ("m9", right, right, Some("--name=m1 ".to_owned())),
             ("m2", right, right, Some("--name=m1 ".to_owned())),
+            ("m1", "http://192.0.2.2:9", right, Some(format!("--{PEER_URLS}={right} "))),
             ("m1", wrong, right, Some(format!("--{PEER_URLS}={right} "))),
             (
                 "m1",

@@ -64,6 +64,8 @@ pub struct Identity {
     pub client_listeners: Vec<String>,
     /// For its peer URLs in every source, and for the client URLs in its settings.
     pub sockets: BTreeMap<String, Socket>,
+    /// For each of those that is a dead end, the advice that makes it listen there.
+    pub advice_to_listen: BTreeMap<String, String>,
     /// The directories of its data, if that holds nothing but the list of founders.
     pub unused_dirs: Vec<PathBuf>,
 }
@@ -119,9 +121,17 @@ impl Identity {
         self.listed = Some(listed);
     }
 
-    fn try_urls(&mut self, member: &Installation, setting: &str, urls: &[String]) {
+    fn try_urls(&mut self, member: &Installation, setting: &'static str, urls: &[String]) {
         for url in urls {
-            self.sockets.entry(url.clone()).or_insert_with(|| socket_at(member, setting, url));
+            if self.sockets.contains_key(url) {
+                continue;
+            }
+            let socket = socket_at(member, setting, url);
+            self.sockets.insert(url.clone(), socket);
+            if socket.is_dead_end() {
+                let advice = listeners::advice_to_listen(member, setting, url);
+                self.advice_to_listen.extend(advice.map(|advice| (url.clone(), advice)));
+            }
         }
     }
 
@@ -153,9 +163,15 @@ impl Identity {
         let Some(configured) = self.socket(&self.settings.peer_urls) else { return false };
         match self.socket(&registered.peer_urls) {
             None | Some(Socket::Own | Socket::Forwarded) => false,
+            // A firewall rule may forward one port to another.
             Some(Socket::OtherScheme | Socket::Closed) => {
-                !configured.is_dead_end()
+                let has_same_host = |url: &String| {
+                    registered.peer_urls.iter().any(|old| host_of(old) == host_of(url))
+                };
+                configured == Socket::Own
                     && is_reachable(&self.settings) == is_reachable(registered)
+                    && (self.has_peer_url_setting
+                        || !self.settings.peer_urls.iter().any(has_same_host))
             }
             // It may be behind NAT, unless more than its listener has changed.
             Some(Socket::Foreign) => {
@@ -205,7 +221,7 @@ mod tests {
         let here = "http://0.0.0.0:19";
         for (has_setting, listener, stored, has_left) in [
             (true, "http://0.0.0.0:19", "0.0.0.0", true),
-            (false, "http://0.0.0.0:19", "0.0.0.0", true),
+            (false, "http://0.0.0.0:19", "0.0.0.0", false),
             (true, "http://0.0.0.0:9", "0.0.0.0", false),
             (true, "http://0.0.0.0:37", "0.0.0.0", false),
             (true, "http://0.0.0.0:19", "192.0.2.1", true),
@@ -231,6 +247,16 @@ mod tests {
             let table = Identity::new(&member, Some(1), vec![entry(1, "m1", "192.0.2.1")]);
             assert_eq!(table.working_peer_urls() == member.peer_urls, has_left);
         }
+    }
+
+    #[test]
+    fn another_hosts_url_never_replaces_one_of_this_host() {
+        let member =
+            member(&[(PEER_LISTENERS, "http://0.0.0.0:19"), (PEER_URLS, "http://192.0.2.2:9")]);
+        let stored = vec![entry(1, "m1", "0.0.0.0"), entry(2, "m2", "192.0.2.2")];
+        let table = Identity::new(&member, Some(1), stored);
+        assert_eq!(table.working_peer_urls(), ["http://0.0.0.0:9"]);
+        assert_eq!(table.data_owner(), None);
     }
 
     #[test]

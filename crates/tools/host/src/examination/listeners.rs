@@ -1,19 +1,24 @@
 //! Compares a member's URLs with the sockets that its settings open.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
 
 use quorate_input::split_list;
-use quorate_net::{MemberUrl, is_loopback, lookup_host_blocking};
+use quorate_net::{MemberUrl, block_on, is_loopback, lookup_host_within};
 use serde::{Deserialize, Serialize};
 
 use crate::examination::addresses::shares_network;
+use crate::examination::edits;
 use crate::examination::fault::Fault;
 use crate::examination::reasons::{Next, PORT};
 use crate::examination::settings::Places;
-use crate::installation::{Installation, port_holder};
+use crate::installation::{Installation, Setting, SettingSource, port_holder};
 
 pub const PEER_LISTENERS: &str = "listen-peer-urls";
 pub const CLIENT_LISTENERS: &str = "listen-client-urls";
+
+/// A member is examined during outages, which may include DNS.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
 
 /// Each setting with etcd's default.
 const SETTINGS: [(&str, &str); 4] = [
@@ -28,7 +33,7 @@ const SETTINGS: [(&str, &str); 4] = [
 #[serde(rename_all = "snake_case")]
 pub enum Socket {
     Own,
-    /// An address of this host, which a container engine or a proxy may forward to the member.
+    /// It may lead to the member, through a container engine, a proxy or another host's resolver.
     Forwarded,
     /// The member's socket, but with TLS on only one side.
     OtherScheme,
@@ -65,52 +70,82 @@ fn bound_address(listener: &MemberUrl<'_>) -> Option<IpAddr> {
     listener.ip().filter(|ip| !ip.is_unspecified())
 }
 
+fn is_host_name(url: &MemberUrl<'_>) -> bool {
+    url.ip().is_none() && !["", "localhost"].contains(&url.host)
+}
+
+/// The addresses of this host that `host` stands for. `None` if the resolver does not respond.
+fn local_addresses(host: &str) -> Option<Vec<IpAddr>> {
+    let began = Instant::now();
+    let resolved = match block_on(lookup_host_within(host, 0, LOOKUP_LIMIT)) {
+        Err(_) if began.elapsed() >= LOOKUP_LIMIT => return None,
+        resolved => resolved.unwrap_or_default(),
+    };
+    let local = resolved.into_iter().filter(|address| UdpSocket::bind(address).is_ok());
+    Some(local.map(|address| address.ip()).collect())
+}
+
 /// What a connection to `url` meets, if it is meant for the listeners of `setting`.
 pub(crate) fn socket_at(member: &Installation, setting: &str, url: &str) -> Socket {
     let wanted = MemberUrl::new(url);
     let Some((scheme, host, port)) = wanted.http_parts() else { return Socket::Forwarded };
-    let resolved = lookup_host_blocking(host, 0).unwrap_or_default();
-    let local = resolved.into_iter().filter(|address| UdpSocket::bind(address).is_ok());
-    let local = Vec::from_iter(local.map(|address| address.ip()));
+    let Some(local) = local_addresses(host) else { return Socket::Forwarded };
     if local.is_empty() {
         return Socket::Foreign;
     }
     if !shares_network(member) {
         return Socket::Forwarded;
     }
-    let listeners = of(member, setting).into_iter().map(MemberUrl::new);
-    let accepting = Vec::from_iter(listeners.filter(|listener| {
-        let is_reached = |bound| local.iter().any(|ip| *ip == bound || ip.is_unspecified());
-        listener.port == Some(port) && bound_address(listener).is_none_or(is_reached)
-    }));
-    // Debian maps a host's own name to 127.0.1.1, and other hosts resolve it differently.
-    let is_own_name = !is_loopback(url) && local.iter().all(IpAddr::is_loopback);
-    let has_holder = |ip: &IpAddr| port_holder(&std::net::SocketAddr::new(*ip, port).to_string());
-    if accepting.iter().any(|listener| listener.scheme == Some(scheme)) {
+    let mut listeners = Vec::from_iter(of(member, setting).into_iter().map(MemberUrl::new));
+    listeners.retain(|listener| listener.port == Some(port));
+    // Other hosts may resolve a name to another address. Debian maps a host's own name to 127.0.1.1.
+    let may_lead_elsewhere = is_host_name(&wanted)
+        && (local.iter().all(IpAddr::is_loopback)
+            || listeners.iter().any(|it| !is_loopback(it.host)));
+    let is_reached = |bound| local.iter().any(|ip| *ip == bound || ip.is_unspecified());
+    listeners.retain(|listener| bound_address(listener).is_none_or(is_reached));
+    let is_held = |ip: &IpAddr| port_holder(&SocketAddr::new(*ip, port).to_string()).is_some();
+    if listeners.iter().any(|listener| listener.scheme == Some(scheme)) {
         Socket::Own
-    } else if !accepting.is_empty() {
+    } else if !listeners.is_empty() {
         Socket::OtherScheme
-    } else if is_own_name || local.iter().any(|ip| has_holder(ip).is_some()) {
+    } else if may_lead_elsewhere || local.iter().any(is_held) {
         Socket::Forwarded
     } else {
         Socket::Closed
     }
 }
 
-/// The value of a listener setting that also accepts connections to `url`, in place of the listeners that are in its way
-/// or were meant for it.
-pub fn listening_at(listeners: &[String], url: &str) -> String {
-    let wanted = MemberUrl::new(url);
-    let added = quorate_net::listen_urls(&[url]);
-    let is_wildcard = |listener: &MemberUrl<'_>| bound_address(listener).is_none();
-    let mut kept = Vec::from_iter(listeners.iter().map(String::as_str));
+/// The advice that makes the member listen at `url`, with whatever else its next start would then need.
+pub(crate) fn advice_to_listen(
+    member: &Installation,
+    setting: &'static str,
+    url: &str,
+) -> Option<String> {
+    let (scheme, host, port) = MemberUrl::new(url).http_parts()?;
+    let address = SocketAddr::new(*local_addresses(host)?.first()?, port);
+    let added = format!("{scheme}://{address}");
+    let mut kept = of(member, setting);
     kept.retain(|listener| {
-        let listener = MemberUrl::new(listener);
-        let has_wildcard = is_wildcard(&listener) || is_wildcard(&MemberUrl::new(&added));
-        listener.host != wanted.host && !(listener.port == wanted.port && has_wildcard)
+        // Peers dial only the registered URL, but clients may use any listener.
+        let is_mistyped =
+            setting == PEER_LISTENERS && MemberUrl::new(listener).ip() == Some(address.ip());
+        !is_mistyped && !collide((setting, listener), (setting, &added))
     });
     kept.push(&added);
-    kept.join(",")
+    let value = kept.join(",");
+    let mut edited = member.clone();
+    let source = SettingSource::Flag { file: None };
+    edited
+        .settings
+        .entry(setting.to_owned())
+        .or_insert(Setting { value: String::new(), source })
+        .value
+        .clone_from(&value);
+    let obstacles =
+        edits::invalid(&edited, |name| name == setting).into_iter().map(|fault| fault.fix);
+    let advice = [Places::of(member).edits(&[(setting, value)])].into_iter().chain(obstacles);
+    Some(Vec::from_iter(advice).join(" "))
 }
 
 /// Two listeners that cannot both be bound. The port is free again as soon as the server has failed.
@@ -152,7 +187,7 @@ fn collide((first, one): (&str, &str), (second, other): (&str, &str)) -> bool {
         (Some(one), Some(other)) => one == other,
         _ => true,
     };
-    let is_tcp = one.http_parts().is_some() && other.http_parts().is_some();
+    let is_tcp = [one, other].iter().all(|url| url.http_parts().is_some() && !is_host_name(url));
     let has_same_port = one.port == other.port && one.port != Some(0);
     is_tcp && has_same_port && has_same_address && !is_shared && !is_repeated
 }
@@ -192,6 +227,7 @@ mod tests {
             ("http://0.0.0.0:2379,http://127.0.0.1:2379", Some("urls=http://0.0.0.0:2379 in")),
             ("http://localhost:2379,http://0.0.0.0:2379", Some("urls=http://0.0.0.0:2379 in")),
             ("http://0.0.0.0:2380", Some("another port")),
+            ("http://cp1:2379,http://127.0.0.1:2379", None),
             ("http://10.0.0.1:2379,https://10.0.0.1:2379,http://localhost:2379", None),
         ] {
             let found = overlap(&member(&[(CLIENT_LISTENERS, clients)])).map(|fault| fault.fix);
@@ -201,15 +237,29 @@ mod tests {
     }
 
     #[test]
-    fn a_proposed_listener_does_not_overlap_the_others() {
-        for (listeners, url, expected) in [
-            ("http://127.0.0.1:1", "http://10.0.0.1:1", "http://127.0.0.1:1,http://10.0.0.1:1"),
-            ("http://10.0.0.1:2", "http://10.0.0.1:1", "http://10.0.0.1:1"),
-            ("http://127.0.0.1:1", "http://cp1:1", "http://0.0.0.0:1"),
+    fn a_proposed_listener_is_checked_with_the_other_settings() {
+        for (setting, listeners, url, parts) in [
+            (
+                CLIENT_LISTENERS,
+                "http://127.0.0.7:13",
+                "http://127.0.0.7:9",
+                &["=http://127.0.0.7:13,http://127.0.0.7:9 "][..],
+            ),
+            (
+                PEER_LISTENERS,
+                "http://127.0.0.7:13",
+                "http://127.0.0.7:9",
+                &["=http://127.0.0.7:9 "],
+            ),
+            (
+                PEER_LISTENERS,
+                "http://0.0.0.0:9",
+                "https://127.0.0.7:9",
+                &["=https://127.0.0.7:9 ", "--peer-cert-file"],
+            ),
         ] {
-            let proposed = listening_at(&[listeners.to_owned()], url);
-            assert_eq!(proposed, expected);
-            assert_eq!(overlap(&member(&[(CLIENT_LISTENERS, &proposed)])), None);
+            let advice = advice_to_listen(&member(&[(setting, listeners)]), setting, url).unwrap();
+            assert!(parts.iter().all(|part| advice.contains(part)), "{advice}");
         }
     }
 }

@@ -7,7 +7,8 @@ use crate::examination::identity::Identity;
 use crate::examination::log::{Clue, Log};
 use crate::examination::open_files::{self, Deleted};
 use crate::examination::reasons::{
-    MISSING_FILE, Next, PEER_TLS, SLOW_DISK, TIMEOUT, UNRESOLVED_PEER,
+    ADVERTISE_URL, LISTEN_NAME, MISSING_FILE, NAME, NO_CERTIFICATE, PEER_TLS, PEER_URL, SLOW_DISK,
+    TIMEOUT, UNRESOLVED_PEER,
 };
 use crate::examination::settings::{self, Places};
 use crate::examination::supervisor::supervisor_of;
@@ -237,12 +238,13 @@ pub fn examine_with(
     }
 }
 
-/// The reason in its log, where the host shows no such fault. One in the settings may have been corrected since.
+/// The reason in its log, where the host shows no such fault. If we check for it, it has been corrected since.
 fn as_logged(member: &Installation, state: State, clue: &Clue<'_>) -> Option<Fault> {
     let reason = clue.reason?;
     let fault = Fault::of(reason);
     let is_edited = state != State::Running
-        && matches!(reason.next, Next::Edit(_))
+        && !member.has_unknown_settings
+        && [&NAME, &PEER_URL, &LISTEN_NAME, &ADVERTISE_URL, &NO_CERTIFICATE].contains(&reason)
         && files::are_settings_newer(member, clue.message.at);
     if !is_edited {
         return Some(fault);

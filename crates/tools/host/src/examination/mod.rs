@@ -53,7 +53,7 @@ pub use data::{is_ephemeral, mount_of, stored_ids, stored_members};
 pub use fault::{Fault, Weight};
 pub use history::RESTARTS;
 pub use identity::{CLIENT_URLS, Entry, Identity, PEER_URLS};
-pub use listeners::{CLIENT_LISTENERS, PEER_LISTENERS, Socket, listening_at};
+pub use listeners::{CLIENT_LISTENERS, PEER_LISTENERS, Socket};
 pub use log::Level;
 pub use log_reader::{LogEntry, LogReader, MemberLog};
 pub use member::{Examined, Peer, Quote, State, Symptom, examine, examine_serving, examine_with};

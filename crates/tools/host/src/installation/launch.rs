@@ -195,6 +195,7 @@ fn config_file(text: &str, file: &Path) -> Result<Settings, ReadError> {
         let prefix = match key.as_str() {
             "client-transport-security" => "",
             "peer-transport-security" => "peer-",
+            "socket-options" => "socket-",
             _ => {
                 set(key, &value);
                 continue;

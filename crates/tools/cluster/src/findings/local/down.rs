@@ -154,6 +154,12 @@ fn with_alternatives(
         }
         UNKNOWN => or_rejoin(cluster, local, finding),
         FIRST_START => first_start::or_restore(cluster, local, finding),
+        first_start::TORN => {
+            let start = step::start(cluster, found, None);
+            let finding = Finding { remedies: Vec::new(), ..finding };
+            let title = Title::when("this cluster is new", "do that, and start it");
+            first_start::or_restore(cluster, local, finding.steps(cluster, title, [start]))
+        }
         peers::MOVED => {
             let title = Title::when(
                 "the old addresses are gone for good",

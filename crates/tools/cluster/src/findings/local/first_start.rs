@@ -13,7 +13,9 @@ use crate::findings::Finding;
 use crate::findings::step;
 
 pub(super) const FIRST_START: &str = "first-start";
+pub(super) const TORN: &str = "torn";
 const STATE: &str = "initial-cluster-state";
+const TOKEN: &str = "initial-cluster-token";
 
 type List = Vec<(String, String)>;
 type Edits = Vec<(&'static str, String)>;
@@ -42,7 +44,9 @@ fn joining(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let can_rejoin = cluster.reachability().quorum == Reach::Working;
     let is_dialled_elsewhere = found.identity.socket(&own.peer_urls) > Some(Socket::Forwarded)
         && !own.shares_peer_url(&found.peer_urls);
-    if (is_foreign && can_rejoin) || is_dialled_elsewhere {
+    // With a log of this cluster, it has got past these settings.
+    let has_joined = local.stored_ids.is_some() && !is_foreign;
+    if has_joined || (is_foreign && can_rejoin) || is_dialled_elsewhere {
         return None;
     }
     let wanted = wanted_list(cluster, local, own);
@@ -142,19 +146,25 @@ fn other_token(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let id_of = |peer: &PeerAnswer| cluster.audit.ports.identities.get(&peer.url)?.cluster_id;
     let mut waiting = local.peers.iter().filter(|peer| peer.has_formed == Some(false));
     let peer = waiting.find(|peer| id_of(peer).is_some_and(|id| id != own_id))?;
-    let place = found.places.get("initial-cluster-token");
+    let cause = format!("it and {} were first started with different tokens", peer.name);
+    let fault = Fault::new(FIRST_START, cause);
+    // Only one of the two may take the other's token.
+    if found.peer_urls.first() < Some(&peer.url) {
+        let fix = format!(
+            "Run `doctor` on the host of {}, which has to take this member's token.",
+            peer.name
+        );
+        return Some(Fault { next: Next::Nothing, ..fault.fix(fix) });
+    }
+    let place = found.places.get(TOKEN);
     let fix = format!(
-        "Give {} in {} the value that {} has. {}",
-        place.form.name("initial-cluster-token"),
+        "{} Give {} in {} the value that {} has.",
+        set_aside(found),
+        place.form.name(TOKEN),
         place.text,
-        peer.name,
-        set_aside(found)
+        peer.name
     );
-    let fault = Fault::new(
-        FIRST_START,
-        format!("it and {} were first started with different tokens", peer.name),
-    );
-    Some(Fault { next: Next::Edit("initial-cluster-token".to_owned()), ..fault.fix(fix) })
+    Some(Fault { next: Next::Edit(TOKEN.to_owned()), ..fault.fix(fix) })
 }
 
 /// Its settings were corrected after its first start.
@@ -173,11 +183,12 @@ fn stale_data(found: &Examined) -> Option<Fault> {
     Some(with_edits(fault, found, &[], true))
 }
 
+/// A failed copy of its data can look the same, and it must then not start empty.
 fn torn(found: &Examined) -> Option<Fault> {
     let damage = found.cause.as_ref().filter(|cause| cause.id == DAMAGED)?;
-    let fault =
-        Fault::new(FIRST_START, "its first start was interrupted").evidence(&damage.evidence);
-    Some(with_edits(fault, found, &[], true))
+    let fault = Fault::new(TORN, "its database is torn, as after an interrupted first start");
+    let fix = format!("If this cluster is new: {}", set_aside(found));
+    Some(fault.evidence(&damage.evidence).fix(fix))
 }
 
 fn with_edits(
@@ -199,7 +210,7 @@ fn set_aside(found: &Examined) -> String {
     if dirs.is_empty() {
         return String::new();
     }
-    format!("It has stored no keys. Stop it, and move {} aside.", dirs.join(" and "))
+    format!("Stop it, and move {} aside, which holds no keys.", dirs.join(" and "))
 }
 
 /// A member that has lost its disk looks like a new one, and only the operator knows which it is.

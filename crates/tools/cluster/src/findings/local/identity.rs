@@ -3,7 +3,6 @@
 use quorate_advice::text::printable;
 use quorate_host::examination::{
     CLIENT_LISTENERS, CLIENT_URLS, Fault, Identity, Next, PEER_LISTENERS, Socket, Weight,
-    listening_at,
 };
 use quorate_net::{MemberUrl, is_loopback};
 use quorate_observe::{ClusterSnapshot, HostMember, Reach};
@@ -76,7 +75,7 @@ fn is_dead_end(table: &Identity, urls: &[String]) -> bool {
 }
 
 /// This host has the address at which its peers dial it, so it can listen there without any change of the cluster.
-pub(super) fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let found = &local.examined;
     let table = &found.identity;
     let registered = &table.registered()?.peer_urls;
@@ -84,14 +83,13 @@ pub(super) fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> 
     let is_default =
         registered.iter().all(|url| is_loopback(url)) && table.working_peer_urls() != registered;
     let url = registered.first().filter(|_| is_dead_end(table, registered) && !is_default)?;
-    let value = listening_at(&table.peer_listeners, url);
     let fault = Fault::new(PEER_LISTENERS, "it does not listen at its peer URL")
         .evidence(format!(
             "It is registered at {}, and listens at {}",
             list(registered),
             list(&table.peer_listeners)
         ))
-        .fix(found.places.edits(&[(PEER_LISTENERS, value)]));
+        .fix(table.advice_to_listen.get(url)?);
     let weight = if has_peers(cluster, found) { Weight::Warning } else { Weight::Note };
     Some(Fault { next: Next::Edit(PEER_LISTENERS.to_owned()), weight, ..fault })
 }
@@ -103,12 +101,13 @@ fn closed_client_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fa
     let advertised = &table.settings.client_urls;
     let remote = Vec::from_iter(advertised.iter().filter(|url| !is_loopback(url)).cloned());
     let url = remote.first().filter(|_| is_dead_end(table, &remote))?;
-    let (setting, value) = match advertised_instead(cluster, local, url) {
+    let (setting, fix) = match advertised_instead(cluster, local, url) {
         Some(right) => {
             let corrected = advertised.iter().map(|old| if old == url { &right } else { old });
-            (CLIENT_URLS, Vec::from_iter(corrected.cloned()).join(","))
+            let value = Vec::from_iter(corrected.cloned()).join(",");
+            (CLIENT_URLS, found.places.edits(&[(CLIENT_URLS, value)]))
         }
-        None => (CLIENT_LISTENERS, listening_at(&table.client_listeners, url)),
+        None => (CLIENT_LISTENERS, table.advice_to_listen.get(url)?.clone()),
     };
     let fault =
         Fault::new(CLIENT_LISTENERS, "it does not listen at the URL that it advertises to clients")
@@ -117,7 +116,7 @@ fn closed_client_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fa
                 list(advertised),
                 list(&table.client_listeners)
             ))
-            .fix(found.places.edits(&[(setting, value)]));
+            .fix(fix);
     // The only member's clients are told its address, and may all be on its host.
     let weight = if has_peers(cluster, found) { Weight::Warning } else { Weight::Note };
     Some(Fault { next: Next::Edit(setting.to_owned()), weight, ..fault })
