@@ -20,7 +20,7 @@ pub fn own_address(member: &MemberSetup) -> Address {
     let client_urls = member.client_url().into_iter().chain(&own.advertised_client_urls);
     Address {
         name: own.name.clone(),
-        peer_urls: own.peer_urls.clone(),
+        peer_urls: [&own.peer_urls[..], &member.former_peer_urls].concat(),
         client_urls: client_urls.cloned().collect(),
         listed_by: ListedBy::Operator,
     }

@@ -151,8 +151,7 @@ impl InPlace {
     /// The old members whose addresses are on none of the hosts.
     pub fn unreached(&self) -> Vec<&MemberFacts> {
         let is_reached = |old: &MemberFacts| {
-            self.members()
-                .any(|(_, member)| MemberTarget::of(member).shares_peer_url(&old.peer_urls))
+            self.members().any(|(_, member)| member.is_listed_at(&old.peer_urls))
         };
         self.old_members.iter().filter(|old| !is_reached(old)).collect()
     }

@@ -18,7 +18,7 @@ put() { sed -i \"/^ETCD_$1=/d\" $conf; echo \"ETCD_$1=$2\" >> $conf; }";
 const START: &str = "systemctl reset-failed 'etcd*'; systemctl start --no-block etcd; sleep 3";
 
 /// Each needs a step by itself.
-const HARMFUL: [&str; 13] = [
+const HARMFUL: [&str; 12] = [
     "put LISTEN_PEER_URLS https://$ip:$new",
     "put LISTEN_PEER_URLS https://127.0.0.1:2380",
     "put LISTEN_PEER_URLS https://$ip:$new; put INITIAL_ADVERTISE_PEER_URLS https://$ip:$new",
@@ -31,7 +31,6 @@ const HARMFUL: [&str; 13] = [
     "[ ! -e $data ] || dd if=/dev/zero of=$data/snap/db bs=4096 count=2 conv=notrunc status=none",
     "chown -R root: ${data%/*}",
     "chown root: /etc/etcd/pki/server.key",
-    "rm -rf $data; cp -a /mnt/shared/clone $data; chown -R etcd: $data",
 ];
 
 /// The server ignores these while it has data.
@@ -76,7 +75,6 @@ fn the_advice_repairs_one_or_two_mistakes() {
         let beside = random.pick(&[&[""; 3][..], &HARMFUL, &LATENT].concat());
         println!("seed {seed}: {version:?}\n{beside}\n{mistake}");
         let mut site = Hosts::start(Systemd, reference(version, "etcd"), 3);
-        site.on(1, "cp -a /var/lib/etcd/default/member /mnt/shared/clone");
         site.on(
             0,
             &format!(
@@ -85,6 +83,19 @@ fn the_advice_repairs_one_or_two_mistakes() {
         );
         site.travel(literal_person());
     }
+}
+
+/// The copy also publishes its name and its client URL for the original, until that restarts.
+#[test]
+#[ignore = "long"]
+fn a_host_has_a_copy_of_another_members_data() {
+    let mut site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 3);
+    site.on(1, "cp -a /var/lib/etcd/default/member /mnt/shared/clone");
+    let clone =
+        "systemctl stop etcd; rm -r $data; cp -a /mnt/shared/clone $data; chown -R etcd: $data";
+    site.on(0, &format!("{PRELUDE}\n{clone}\n{START}"));
+    site.assert_shows(0, &["it has another member's data"]);
+    site.travel(literal_person());
 }
 
 /// Deletes every member's data, makes a mistake on the first host, and starts the first `n_started` members.
@@ -111,6 +122,21 @@ fn a_founders_settings_disagree_with_each_other() {
         assert!(!site.assert_shows(0, &["Set ETCD_"]).contains("quorate rejoin"));
         site.travel(literal_person());
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn no_founder_listens_at_its_peer_url() {
+    let mut site = found_with("", 0);
+    site.on_all(&format!("{PRELUDE}\nsed -i /LISTEN_PEER_URLS/d $conf\n{START}"));
+    for at in 0..3 {
+        let report = site.assert_shows(at, &["it does not listen at its peer URL"]);
+        assert!(!report.contains("Start the members that are down"));
+        let host = site.lab.hosts[at].name.clone();
+        assert!(obey(&mut site, &host, &report));
+        site.on(at, "systemctl restart --no-block etcd");
+    }
+    site.lab.wait_for_voters(&[0, 1, 2]).unwrap();
 }
 
 /// The third member has yet to start, so no cluster has formed.

@@ -24,7 +24,7 @@ use crate::wal::{Reader, Record};
 /// etcd commits about ten times per second, and reading the members takes a few pages.
 const DATABASE_ATTEMPTS: usize = 50;
 
-/// The most that etcd allocates for a database without keys.
+/// The most that the file of a database has before etcd first grows it, by 16 MiB.
 const NEW_DATABASE_BYTES: u64 = 32 << 10;
 
 /// The user data in etcd's v2 store, read from the newest `.snap` file and the log entries after it.
@@ -132,27 +132,26 @@ impl DataDir {
     /// Whether a first start has left these files, and has not got as far as a leader. They then hold no write, and nothing
     /// is lost if the member starts without them. False if that is unknown.
     pub fn is_unused(&self) -> bool {
-        let is_small =
-            self.database().metadata().is_ok_and(|file| file.len() <= NEW_DATABASE_BYTES);
         // Only the log and these files have the v2 keys.
         let has_no_snapshot = snap::list(&self.snap()).is_ok_and(|files| files.is_empty());
-        is_small
-            && has_no_snapshot
-            && self.has_never_served()
-            && self.has_only_founders().unwrap_or(false)
+        has_no_snapshot && self.has_only_founders().unwrap_or(false) && self.has_new_database()
     }
 
-    /// A database that was torn while it was created shows no sign of that either.
-    fn has_never_served(&self) -> bool {
+    /// One that was torn while it was created counts too.
+    fn has_new_database(&self) -> bool {
         let is_new = |database: Database| -> Result<bool> {
             let keys = database.bucket(bucket::KEY)?;
             let first_key = keys.map(|keys| keys.first()).transpose()?.flatten();
             let members = read_members(&database)?;
             Ok(first_key.is_none() && members.iter().all(|member| member.client_urls.is_empty()))
         };
-        let is_torn =
-            |error: Error| error.is_damaged() || matches!(error, Error::Unsupported { .. });
-        Database::open(&self.database()).map_or_else(is_torn, |it| is_new(it).unwrap_or(false))
+        match Database::open(&self.database()) {
+            Ok(database) => is_new(database).unwrap_or(false),
+            Err(error) if error.is_damaged() || matches!(error, Error::Unsupported { .. }) => {
+                self.database().metadata().is_ok_and(|file| file.len() <= NEW_DATABASE_BYTES)
+            }
+            Err(_) => false,
+        }
     }
 
     /// The server founds a cluster with one change of members for each. A leader's first entry has a later term.

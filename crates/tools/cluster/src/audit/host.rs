@@ -126,7 +126,7 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
         && recovered != cluster.cluster_id.last().map(ToString::to_string);
     let used = config.tls.clone().unwrap_or_default();
     let members = Vec::from_iter(installed.iter().filter_map(|member| {
-        let local = relate(member, cluster, scope)?;
+        let mut local = relate(member, cluster, scope)?;
         let mut examined = match local.sighting {
             Sighting::Responds if member.pid.is_some() => examine_serving(member, is_alone),
             sighting => {
@@ -140,6 +140,10 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
             local.id.and_then(|id| cluster.member(id)).or_else(|| expected_as(&examined, cluster))
         {
             examined.identity.add_listed(member, entry_of(listed));
+            if local.stored_ids.is_none() {
+                local.id = Some(listed.id);
+                local.is_meant = true;
+            }
         }
         let has_detected_tls =
             member.tls.as_ref().is_some_and(|own| (&own.ca, &own.cert) == (&used.ca, &used.cert));

@@ -7,7 +7,8 @@ use super::recovery::peer_port;
 use super::{Finding, Remedy, Rule, Severity};
 use crate::plan::{Etcdctl, Operation};
 use quorate_advice::text::printable;
-use quorate_observe::{ClusterSnapshot, MemberSnapshot, Port, Reach, Reachability};
+use quorate_net::host_of;
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState, Port, Reach, Reachability};
 
 /// Reports a member that runs, but not at its peer URL. Replacing it would register the same URL again.
 pub(super) fn stale_peer_url(
@@ -53,6 +54,32 @@ pub(super) fn loopback_peer_url(
             .advice("Before you add one, make it listen at an address of its host, and register that URL.");
         with_update(finding, cluster, member)
     })
+}
+
+/// Reports a member that is listed with the name and the client URL of the member on another host.
+pub(super) fn namesake(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
+    let is_on_host_of = |owner: &MemberSnapshot| {
+        let hosts = Vec::from_iter(owner.peer_urls.iter().map(|url| host_of(url)));
+        member.client_urls.iter().any(|url| hosts.contains(&host_of(url)))
+    };
+    let is_original = |other: &&MemberSnapshot| {
+        (&other.name, &other.client_urls) == (&member.name, &member.client_urls)
+            && is_on_host_of(other)
+    };
+    cluster
+        .members
+        .iter()
+        .find(is_original)
+        .filter(|_| member.state == MemberState::Healthy && !is_on_host_of(member))?;
+    let title =
+        format!("the member at {} is listed as a second {}", peer_urls(member), member.label());
+    let finding = Finding::new(Rule::MemberUp, Severity::Warning, title)
+        .about([member.id])
+        .evidence(
+            "a server with a copy of its data has published its own name and client URL for it",
+        )
+        .advice("Restart that member, which publishes its own again.");
+    Some(finding.look_closer(cluster, member.id))
 }
 
 fn peer_urls(member: &MemberSnapshot) -> String {

@@ -5,7 +5,7 @@ use quorate_net::is_on_every_host;
 
 use super::certificates::has_lapsed_peer_certificate;
 use super::consistency::with_data_caution;
-use super::links::{broken_links, loopback_peer_url, stale_peer_url};
+use super::links::{self, broken_links, loopback_peer_url, stale_peer_url};
 use super::outsiders::outsider;
 use super::pod::Pod;
 use super::quorum::public_endpoint;
@@ -44,7 +44,8 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             .or_else(|| stale_peer_url(snapshot, &reachability, member))
             .or_else(|| broken_links(snapshot, &reachability, member))
             .or_else(|| locked_out(snapshot, member))
-            .or_else(|| misdirected(snapshot, &reachability, member));
+            .or_else(|| misdirected(snapshot, &reachability, member))
+            .or_else(|| links::namesake(snapshot, member));
         if cause.is_some() {
             return cause;
         }

@@ -39,6 +39,8 @@ pub enum Topic {
     Stranger,
     /// A host shows why its server is in another cluster than expected.
     Separation,
+    /// A member runs, but not at the peer URL that the others dial. It only seems to be down.
+    WrongAddress,
     /// Writes commit although no majority seems to be alive.
     Contradiction,
 }
@@ -130,6 +132,7 @@ impl Finding {
             }
             (Rule::MemberAccess, _) if is_its_cause => true,
             (Rule::MemberUp, _) if is_its_cause => self.topic == Some(Topic::PeerCertificate),
+            (Rule::Quorum, _) if self.topic == Some(Topic::WrongAddress) => true,
             (Rule::Quorum, _) => is_symptom && self.may_cause(other),
             (rule, _) if rule.causality().fails_in_outage && self.is_outage() => true,
             _ => {

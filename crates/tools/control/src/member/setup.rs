@@ -37,6 +37,9 @@ pub struct MemberSetup {
     /// It has no such URL.
     #[serde(default)]
     pub is_unexposed: bool,
+    /// The peer URLs in its data, if they are addresses of its host at which it no longer listens.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_peer_urls: Vec<String>,
 }
 
 impl MemberSetup {
@@ -54,6 +57,7 @@ impl MemberSetup {
             enable_command: None,
             external_url: None,
             is_unexposed: false,
+            former_peer_urls: Vec::new(),
         }
     }
 
@@ -71,6 +75,12 @@ impl MemberSetup {
     pub fn accepts_other_hosts(&self) -> bool {
         let has_peer_address = self.installation.peer_urls.iter().any(|url| !is_loopback(url));
         self.is_managed() && !self.is_embedded() && !self.is_unexposed && has_peer_address
+    }
+
+    /// Whether a member list means this member by these peer URLs.
+    pub fn is_listed_at(&self, peer_urls: &[String]) -> bool {
+        let mut own = self.installation.peer_urls.iter().chain(&self.former_peer_urls);
+        own.any(|url| peer_urls.contains(url))
     }
 
     pub fn data_dir(&self) -> DataDir {

@@ -264,6 +264,7 @@ impl<'a> Checker<'a> {
         let repairs = Vec::from_iter(self.renewal_of(&chain.path));
         Some(without_restart(Fault {
             repairs,
+            is_forecast: true,
             ..fault.evidence(describe(&chain.path, &info)).fix("Renew it.")
         }))
     }

@@ -24,6 +24,9 @@ pub struct Fault {
     /// It is harmless in a cluster of one member.
     #[serde(default)]
     pub needs_peers: bool,
+    /// It does no harm yet.
+    #[serde(default)]
+    pub is_forecast: bool,
     /// Whether only the log shows it, and the host does not.
     #[serde(skip)]
     pub is_past: bool,
@@ -52,6 +55,7 @@ impl Fault {
             next: Next::Start,
             weight: Weight::Warning,
             needs_peers: false,
+            is_forecast: false,
             is_past: false,
         }
     }

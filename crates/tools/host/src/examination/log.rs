@@ -3,7 +3,9 @@
 //! A server's log is full of harmless errors, and quotes its clients' keys. So a line counts only if its level says
 //! that it ended the attempt, and only if it was written shortly before that end.
 
-use crate::examination::reasons::{DEPENDENCY, EXITS, KUBELET, Reason, SLOW_DISK, WAITS};
+use crate::examination::reasons::{
+    DEPENDENCY, EXITS, KUBELET, REJECTED_EXPIRY, REJECTED_USAGE, Reason, SLOW_DISK, WAITS,
+};
 use crate::installation::{Attempt, Ending, LogLine, Writer};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
@@ -222,6 +224,18 @@ impl Log {
         WAITS.iter().find_map(|reason| self.warning(reason))
     }
 
+    /// A caller that has a certificate of the right CA, which is unusable. Only the log shows other hosts' certificates.
+    pub(crate) fn rejected_certificate(&self) -> Option<Clue<'_>> {
+        let reasons = [&REJECTED_EXPIRY, &REJECTED_USAGE];
+        self.messages.iter().rev().find_map(|message| {
+            // A slow request is logged with its key, which may hold any text.
+            let is_rejection = message.text.starts_with("rejected connection");
+            let reason =
+                reasons.into_iter().find(|it| is_rejection && it.matches(&message.text))?;
+            Some(Clue { reason: Some(reason), message })
+        })
+    }
+
     pub(crate) fn slow_disk(&self) -> Option<Clue<'_>> {
         self.warning(&SLOW_DISK)
     }
@@ -275,6 +289,33 @@ mod tests {
         let signal =
             "2026-01-01 00:00:00.0 N | pkg/osutil: received terminated signal, shutting down...";
         assert_eq!(exit(Ending::Unknown, &[(1, signal), (2, FULL)]), "");
+    }
+
+    #[test]
+    fn only_a_recent_rejection_of_an_unusable_certificate_counts() {
+        let expired =
+            "tls: failed to verify certificate: x509: certificate has expired or is not yet valid";
+        for (second, heading, error, is_found) in [
+            (990, "rejected connection on client endpoint", expired, true),
+            (900, "rejected connection on client endpoint", expired, false),
+            (990, "rejected connection on client endpoint", "EOF", false),
+            (990, "slow request for rejected connection", expired, false),
+        ] {
+            let text = format!(r#"{{"level":"warn","msg":"{heading}","error":"{error}"}}"#);
+            let line = LogLine {
+                at: Timestamp::from_second(second).unwrap(),
+                writer: Writer::Process,
+                text,
+            };
+            let attempt = Attempt {
+                ending: Ending::Running,
+                started: None,
+                source: String::new(),
+                log: Ok(vec![line]),
+            };
+            let log = Log::of(&attempt, Timestamp::from_second(1000).unwrap());
+            assert_eq!(log.rejected_certificate().is_some(), is_found, "{heading}: {error}");
+        }
     }
 
     #[test]

@@ -7,12 +7,13 @@ use crate::examination::identity::Identity;
 use crate::examination::log::{Clue, Log};
 use crate::examination::open_files::{self, Deleted};
 use crate::examination::reasons::{
-    ADVERTISE_URL, LISTEN_NAME, MISSING_FILE, NAME, NO_CERTIFICATE, PEER_TLS, PEER_URL, SLOW_DISK,
-    TIMEOUT, UNRESOLVED_PEER,
+    ADVERTISE_URL, LISTEN_NAME, MISSING_FILE, NAME, NO_CERTIFICATE, PEER_TLS, PEER_URL, TIMEOUT,
+    UNRESOLVED_PEER,
 };
 use crate::examination::settings::{self, Places};
 use crate::examination::supervisor::supervisor_of;
 use crate::examination::system::process_start;
+use crate::examination::tls::CLIENT_CA;
 use crate::examination::{data, edits, files, first_start, flags, history, outlook, redact};
 use crate::installation::{Attempt, Control, Ending, Installation, last_attempt, next_start};
 use jiff::{SignedDuration, Timestamp};
@@ -132,18 +133,25 @@ pub struct Symptom<'a> {
     pub presented: Option<&'a Path>,
 }
 
-/// Examines a member that responds. Its log is read only if it `is_alone` in its cluster, because the warnings there may
+/// Examines a member that responds. Most warnings in its log count only if it `is_alone` in its cluster, because they may
 /// otherwise be about a broken peer.
 pub fn examine_serving(member: &Installation, is_alone: bool) -> Examined {
     let mut found = running(member, &Checker::new(member));
+    if !is_alone && member.value(CLIENT_CA).is_empty() {
+        return found;
+    }
+    let attempt = last_attempt(member, Timestamp::now());
+    let log = Log::of(&attempt, Timestamp::now());
+    let cited = |clue: Clue<'_>| {
+        let evidence = format!("From {}: {}", attempt.source, quote(&attempt, &clue).text);
+        Some(Fault::of(clue.reason?).evidence(evidence))
+    };
+    // The caller may be long abandoned.
+    let rejection = log.rejected_certificate().and_then(cited);
+    found.faults.extend(rejection.map(|fault| Fault { weight: Weight::Note, ..fault }));
     if is_alone {
-        let attempt = last_attempt(member, Timestamp::now());
-        let log = Log::of(&attempt, Timestamp::now());
         found.foreign_peers = log.foreign_request().map(|clue| quote(&attempt, &clue));
-        found.faults.extend(log.slow_disk().map(|clue| {
-            let evidence = format!("From {}: {}", attempt.source, quote(&attempt, &clue).text);
-            Fault::of(&SLOW_DISK).evidence(evidence)
-        }));
+        found.faults.extend(log.slow_disk().and_then(cited));
     }
     found
 }

@@ -43,7 +43,7 @@ pub(crate) fn check(
     }
     faults.extend(boot::stays_down(member));
     faults.extend(boot::unmounted_disk(member));
-    faults
+    faults.into_iter().map(|fault| Fault { is_forecast: true, ..fault }).collect()
 }
 
 fn at_next_start(

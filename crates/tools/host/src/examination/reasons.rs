@@ -108,6 +108,11 @@ mod rows {
     pub const SLOW_DISK: Reason = reason("slow-disk", &["slow fdatasync", "sync duration of"],
         "its disk takes seconds for a write",
         "Stop whatever else loads that disk, or move the data to a faster one. Neither a restart nor a recovery helps.", Nothing);
+    pub const REJECTED_EXPIRY: Reason = reason("rejects-client", &["rejected connection … failed to verify … certificate has expired"],
+        "it has just rejected an expired certificate", "Its log has the caller's address. Renew the certificate there.", Nothing);
+    pub const REJECTED_USAGE: Reason = reason("rejects-client", &["rejected connection … failed to verify … incompatible key usage"],
+        "it has just rejected a certificate that does not allow clientAuth",
+        "Its log has the caller's address. If that is its own, its HTTP gateway needs a server certificate with clientAuth.", Nothing);
     pub const NAME: Reason = reason("name", &["couldn't find local name"],
         "its name is not in --initial-cluster", "Make `--name` and its entry in `--initial-cluster` agree.", Edit("initial-cluster"));
     pub const PEER_URL: Reason = reason("peer-url", &["but missing from --initial-", "to match --initial-cluster", "--initial-cluster must include"],
@@ -166,7 +171,7 @@ mod rows {
              certificates and firewall.", Start),
         &reason("discovery", &["registered with discovery service"],
             "it has no data, but its discovery token already lists it",
-            "If the cluster has never formed, give all members a new token instead.", Replace),
+            "If the cluster has never formed, it needs no recovery: give all members a new discovery token, and start them.", Replace),
         &reason("not-added", &["member count is unequal", "error validating peerURLs"],
             "its --initial-cluster differs from the cluster's member list", "A member must be added before its first start.", Replace),
         &NO_CLUSTER,

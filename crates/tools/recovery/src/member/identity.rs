@@ -2,7 +2,7 @@
 
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_control::MemberSetup;
-use quorate_host::examination::{Entry, Identity};
+use quorate_host::examination::{Entry, Identity, Socket};
 
 use crate::inventory::SurvivorFacts;
 
@@ -18,7 +18,11 @@ pub fn identify(member: &mut MemberSetup, facts: &mut SurvivorFacts) {
     let own_id = facts.own().map(|own| own.member_id().0);
     let table = Identity::new(config, own_id, facts.members.iter().map(entry).collect());
     config.peer_urls = table.working_peer_urls().to_vec();
-    let Some(stored) = table.data else { return };
+    let Some(stored) = table.data.clone() else { return };
+    let is_dead_end = table.socket(&stored.peer_urls).is_some_and(Socket::is_dead_end);
+    if is_dead_end && stored.peer_urls != config.peer_urls {
+        member.former_peer_urls = stored.peer_urls;
+    }
     facts.member_id = stored.id.map(quorate_observe::MemberId);
     if config.name.is_empty() {
         config.name = stored.name;

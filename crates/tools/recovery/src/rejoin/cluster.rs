@@ -187,6 +187,14 @@ pub fn container_endpoints(peer_urls: &[String]) -> Vec<String> {
     members.filter_map(|member| member.endpoints.into_iter().next()).collect()
 }
 
+/// Whether it has the data of another member than the one that the cluster lists at its peer URL, as after a disk was cloned.
+pub fn has_borrowed_data(survey: &MemberSurvey, members: &[MemberFacts]) -> bool {
+    let listed = members.iter().find(|listed| survey.setup.is_listed_at(&listed.peer_urls));
+    survey.facts().zip(listed).is_some_and(|(facts, listed)| {
+        !facts.is_own(listed) && members.iter().any(|other| facts.is_own(other))
+    })
+}
+
 pub fn describe(member: &MemberFacts) -> String {
     let name = if member.name.is_empty() { "never started" } else { &member.name };
     format!("{} ({name}, {})", member.id, member.peer_urls.join(","))
@@ -218,9 +226,13 @@ pub async fn split_members(
     let (mut remaining, mut removed, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for member in members {
         let state = observed.member(member.member_id()).map(|member| &member.state);
-        let is_here = own.shares_peer_url(&member.peer_urls);
-        let is_replaced =
-            is_here || member.name == own.name || named.iter().any(|name| is_named(member, name));
+        let is_here = survey.setup.is_listed_at(&member.peer_urls);
+        // A server with a copy of a member's data publishes its own name for that member.
+        let is_owner = has_borrowed_data(survey, members)
+            && survey.facts().is_some_and(|facts| facts.is_own(member));
+        let is_replaced = is_here
+            || (member.name == own.name && !is_owner)
+            || named.iter().any(|name| is_named(member, name));
         // This host's member counts as down: it is stopped first, and its removal checks its state again.
         let is_down = (is_here
             && (survey.is_running || !state.is_some_and(MemberState::is_reached)))

@@ -18,7 +18,8 @@ use quorate_net::is_loopback;
 use quorate_observe::Collector;
 
 use super::cluster::{
-    LiveCluster, find_cluster, known_members, list_as_root, reject_listed_elsewhere, split_members,
+    LiveCluster, find_cluster, has_borrowed_data, known_members, list_as_root,
+    reject_listed_elsewhere, split_members,
 };
 use super::losses::count_lacking;
 use super::steps::Rejoin;
@@ -166,7 +167,10 @@ async fn plan(
         false => access.view(&endpoint).await,
     };
     let is_in_cluster = state.has_quorum() && state.cluster_id == Some(cluster.id);
-    if is_in_cluster && !is_separate(member, &cluster) && !has_borrowed_data(member, &cluster) {
+    if is_in_cluster
+        && !is_separate(member, &cluster)
+        && !has_borrowed_data(member, &cluster.members)
+    {
         return Ok(None);
     }
     if !options.without_later_writes {
@@ -225,13 +229,6 @@ fn is_separate(member: &MemberSurvey, cluster: &LiveCluster) -> bool {
     };
     let Some([only]) = member.facts().map(|facts| &facts.members[..]) else { return false };
     !cluster.members.iter().any(|listed| is_own(listed) || is_stored(listed, only))
-}
-
-/// Whether it runs as another member than the one that the cluster lists at its peer URL, as after a disk was cloned.
-fn has_borrowed_data(member: &MemberSurvey, cluster: &LiveCluster) -> bool {
-    let own = MemberTarget::of(&member.setup);
-    let listed = cluster.members.iter().find(|listed| own.shares_peer_url(&listed.peer_urls));
-    member.facts().zip(listed).is_some_and(|(facts, listed)| !facts.is_own(listed))
 }
 
 /// Fails if the voters that stay hold different data.

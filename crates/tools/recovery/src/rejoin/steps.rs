@@ -216,7 +216,8 @@ impl Rejoin {
     fn reconfiguration(&self, others: &[MemberFacts]) -> Result<Reconfiguration> {
         let own = &self.member.installation;
         let others = others.iter().map(|other| {
-            (if other.name.is_empty() { &other.id } else { &other.name }, &other.peer_urls)
+            let has_name = !other.name.is_empty() && other.name != own.name;
+            (if has_name { &other.name } else { &other.id }, &other.peer_urls)
         });
         let all = others.chain([(&own.name, &own.peer_urls)]);
         let pairs =

@@ -42,7 +42,10 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
     let is_cause = |fault: &mut Fault| {
         found.cause.as_ref().is_none_or(|it| it.id == fault.id || it.id == START_TIMEOUT)
     };
-    let at_peers = peers::cause(cluster, local).filter(|_| may_wait_for_peers(found));
+    let closed =
+        || identity::closed_peer_url(cluster, local).filter(|_| found.state != State::Stopped);
+    let at_peers =
+        peers::cause(cluster, local).or_else(closed).filter(|_| may_wait_for_peers(found));
     let of_identity = identity::borrowed_data(local)
         .or_else(|| first_start::fault(cluster, local).filter(|_| is_about_membership(found)));
     if of_identity.is_some() {
@@ -157,7 +160,7 @@ fn with_alternatives(
         first_start::TORN => {
             let start = step::start(cluster, found, None);
             let finding = Finding { remedies: Vec::new(), ..finding };
-            let title = Title::when("this cluster is new", "do that, and start it");
+            let title = Title::when("this cluster is new and that is done", "start it");
             first_start::or_restore(cluster, local, finding.steps(cluster, title, [start]))
         }
         peers::MOVED => {

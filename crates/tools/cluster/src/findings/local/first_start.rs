@@ -46,7 +46,11 @@ fn joining(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
         && !own.shares_peer_url(&found.peer_urls);
     // With a log of this cluster, it has got past these settings.
     let has_joined = local.stored_ids.is_some() && !is_foreign;
-    if has_joined || (is_foreign && can_rejoin) || is_dialled_elsewhere {
+    if is_foreign && can_rejoin {
+        let fix = "It holds no keys. Its first start had the state `new`, and another --initial-cluster or token than the founders'.";
+        return Some(Fault::of_other_cluster().fix(fix));
+    }
+    if has_joined || is_dialled_elsewhere {
         return None;
     }
     let wanted = wanted_list(cluster, local, own);

@@ -2,12 +2,13 @@
 
 use quorate_advice::{Choice, Data, Edit, Others, Repair, Step, Title, choose};
 use quorate_host::examination::{
-    Fault, NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT, State, Weight,
+    Fault, NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, PEER_LISTENERS, START_TIMEOUT, State,
+    Weight,
 };
 
-use super::first_start;
+use super::{first_start, peers};
 use crate::findings::step::{self, has_peers};
-use crate::findings::{Finding, Rule, Severity, Topic};
+use crate::findings::{Finding, Nature, Rule, Severity, Topic};
 use quorate_observe::{
     ClusterSnapshot, HostMember, MemberId, MemberSnapshot, MemberState, Reach, is_loopback,
 };
@@ -37,6 +38,7 @@ pub(super) fn about_named(
         PEER_CERTIFICATE => Some(Topic::PeerCertificate),
         START_TIMEOUT | NO_PEERS | NOT_ACCEPTED => Some(Topic::WaitsForPeers),
         SEPARATE_CLUSTERS | FOREIGN_PEERS => Some(Topic::Separation),
+        PEER_LISTENERS | peers::MOVED => Some(Topic::WrongAddress),
         _ => None,
     };
     Finding {
@@ -59,7 +61,9 @@ pub(super) fn describe(local: &HostMember, fault: &Fault) -> Finding {
         Weight::Warning => Severity::Warning,
         Weight::Note => Severity::Info,
     };
-    about(local, &fault.id, severity, &format!(": {}", fault.cause)).evidence(&fault.evidence)
+    let finding = about(local, &fault.id, severity, &format!(": {}", fault.cause));
+    let nature = if fault.is_forecast { Nature::Forecast } else { finding.nature };
+    Finding { nature, ..finding.evidence(&fault.evidence) }
 }
 
 /// The steps of `rejoin` or `recover`, which both reject a container whose data is not on a volume.
@@ -142,7 +146,7 @@ pub(super) fn peer_endpoint<'a>(
 ) -> Option<&'a str> {
     let healthy =
         cluster.voters().filter(|it| it.state == MemberState::Healthy && Some(it.id) != local.id);
-    healthy.filter_map(|other| other.endpoint.as_deref()).next()
+    healthy.filter_map(|other| other.endpoint.as_deref()).find(|url| !local.serves(url))
 }
 
 fn start_empty(cluster: &ClusterSnapshot, local: &HostMember, finding: Finding) -> Finding {

@@ -1,11 +1,12 @@
 //! Disagreements between the sources of a member's [`Identity`], once it has data. Each names the source to change.
 
+use quorate_advice::Supervisor;
 use quorate_advice::text::printable;
 use quorate_host::examination::{
     CLIENT_LISTENERS, CLIENT_URLS, Fault, Identity, Next, PEER_LISTENERS, Socket, Weight,
 };
 use quorate_net::{MemberUrl, is_loopback};
-use quorate_observe::{ClusterSnapshot, HostMember, Reach};
+use quorate_observe::{ClusterSnapshot, HostMember, MemberSnapshot, Reach};
 
 use super::fix::{about, lesser};
 use crate::findings::step::has_peers;
@@ -39,7 +40,10 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
         let fault = closed_peer_url(cluster, local)?;
         Some(Finding { nature: Nature::Cause, ..lesser(cluster, local, &fault) })
     });
-    let clients = closed_client_url(cluster, local).map(|fault| lesser(cluster, local, &fault));
+    let clients = overwritten(cluster, local)
+        .or_else(|| closed_client_url(cluster, local))
+        .or_else(|| only_local_clients(cluster, local));
+    let clients = clients.map(|fault| lesser(cluster, local, &fault));
     peers.into_iter().chain(clients).collect()
 }
 
@@ -75,7 +79,7 @@ fn is_dead_end(table: &Identity, urls: &[String]) -> bool {
 }
 
 /// This host has the address at which its peers dial it, so it can listen there without any change of the cluster.
-fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+pub(super) fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let found = &local.examined;
     let table = &found.identity;
     let registered = &table.registered()?.peer_urls;
@@ -92,6 +96,19 @@ fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Faul
         .fix(table.advice_to_listen.get(url)?);
     let weight = if has_peers(cluster, found) { Weight::Warning } else { Weight::Note };
     Some(Fault { next: Next::Edit(PEER_LISTENERS.to_owned()), weight, ..fault })
+}
+
+/// A member publishes its name and its client URLs once at each start. So does a server with a copy of its data.
+fn overwritten(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let table = &local.examined.identity;
+    let listed = table.listed.as_ref().filter(|listed| listed.name != table.settings.name)?;
+    let has_same_name =
+        |other: &&MemberSnapshot| other.name == listed.name && Some(other.id) != local.id;
+    cluster.members.iter().find(has_same_name).filter(|_| !listed.name.is_empty())?;
+    let fault = Fault::new("overwritten", "the cluster lists it with another member's name")
+        .evidence(format!("It is listed as {} at {}", printable(listed.name.as_bytes()), list(&listed.client_urls)))
+        .fix("A server with a copy of its data has done that. Once that server is stopped or has rejoined, restart this member.");
+    Some(fault)
 }
 
 /// Clients that follow the member list dial the advertised URL.
@@ -120,6 +137,26 @@ fn closed_client_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fa
     // The only member's clients are told its address, and may all be on its host.
     let weight = if has_peers(cluster, found) { Weight::Warning } else { Weight::Note };
     Some(Fault { next: Next::Edit(setting.to_owned()), weight, ..fault })
+}
+
+/// etcd's default, which surprises whoever connects from another host.
+fn only_local_clients(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let listeners = &found.identity.client_listeners;
+    let is_local = !listeners.is_empty() && listeners.iter().all(|url| is_loopback(url));
+    if !is_local || has_peers(cluster, found) || found.supervisor == Supervisor::None {
+        return None;
+    }
+    let place = found.places.get(CLIENT_LISTENERS);
+    let fix = format!(
+        "If other hosts need it, set up TLS, and put this host's address into {} and {} in {}.",
+        place.form.name(CLIENT_LISTENERS),
+        place.form.name(CLIENT_URLS),
+        place.text
+    );
+    let fault = Fault::new("local-clients", "it accepts clients only from its own host");
+    let fault = fault.evidence(format!("It listens at {}", list(listeners))).fix(fix);
+    Some(Fault { next: Next::Edit(CLIENT_LISTENERS.to_owned()), weight: Weight::Note, ..fault })
 }
 
 /// The URL of its listener at that address, if that has the same port, or the port that the other members advertise.

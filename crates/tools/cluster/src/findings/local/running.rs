@@ -96,7 +96,8 @@ fn small_quota(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding>
         bytes(size),
         bytes(quota)
     ));
-    Some(finding.advice(format!("Raise {} in {}.", place.form.name(SETTING), place.text)))
+    let finding = finding.advice(format!("Raise {} in {}.", place.form.name(SETTING), place.text));
+    Some(Finding { nature: Nature::Forecast, ..finding })
 }
 
 /// If the others respond to clients, the `quorum` rule sees the broken links itself.

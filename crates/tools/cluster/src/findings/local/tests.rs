@@ -35,6 +35,16 @@ fn a_unit_is_not_restarted_if_that_deletes_its_data() {
 }
 
 #[test]
+fn a_fault_of_the_next_start_does_not_degrade_the_cluster() {
+    for is_forecast in [false, true] {
+        let fault = Fault { is_forecast, ..Fault::new("boot", "it stays down after a reboot") };
+        let found =
+            about_n1(samples::healthy(), |local| local.examined.faults = vec![fault.clone()]);
+        assert_eq!(found.degrades(), !is_forecast);
+    }
+}
+
+#[test]
 fn a_server_that_runs_unlisted_is_reported_although_its_log_names_no_cause() {
     let found = about_n1(samples::healthy(), |local| {
         local.id = None;
