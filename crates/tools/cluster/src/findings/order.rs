@@ -241,8 +241,8 @@ impl Report {
     /// If this host shows why every endpoint fails, the endpoints are not the problem.
     fn fold_endpoints(&mut self, cluster: &ClusterSnapshot) {
         let causes = self.findings.iter().filter(|it| it.causal_depth() == Some(Depth::OnHost));
-        let Some((id, severity)) =
-            causes.min_by_key(|it| it.severity).map(|it| (it.id(), it.severity))
+        let Some((id, severity, topic)) =
+            causes.min_by_key(|it| it.severity).map(|it| (it.id(), it.severity, it.topic))
         else {
             return;
         };
@@ -252,7 +252,7 @@ impl Report {
                 local.serves(url) || is_shared || local.blocked_peers().next().is_some()
             })
         };
-        if self.reachability.quorum == Reach::Broken
+        if (self.reachability.quorum == Reach::Broken && topic != Some(Topic::WrongAddress))
             || !cluster.unmatched_endpoints.iter().all(|it| is_local(&it.endpoint))
         {
             return;
