@@ -376,7 +376,9 @@ fn inspect(
         Vec::from_iter(logged.and_then(|(reason, message)| flags::check(member, reason, message)));
     let not_found = logged.filter(|(reason, _)| **reason == MISSING_FILE);
     faults.extend(not_found.and_then(|(_, message)| files::not_found(member, message)));
-    let mut obstacles = next_start_obstacles(member);
+    // An unknown error comes first, and must not be taken for one of these.
+    let is_explained = clue.is_none_or(|clue| clue.reason.is_some());
+    let mut obstacles = if is_explained { next_start_obstacles(member) } else { Vec::new() };
     obstacles.extend(addresses::check(member, logged));
     for fault in obstacles {
         if faults.iter().all(|known| known.id != fault.id || (known.is_past && !fault.is_past)) {

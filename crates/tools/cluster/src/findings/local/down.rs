@@ -14,7 +14,7 @@ use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Nature, Remedy, Severity};
 use crate::plan::Etcdctl;
 use quorate_advice::text::ago;
-use quorate_observe::{ClusterSnapshot, HostMember, MemberState, Reach};
+use quorate_observe::{ClusterSnapshot, HostMember, MemberState, Port, Reach};
 
 /// A member that the cluster does not need, and that has not run for this long, is a leftover.
 const LEFTOVER_AGE: SignedDuration = SignedDuration::from_hours(1);
@@ -170,6 +170,9 @@ fn with_alternatives(
             );
             finding.steps(cluster, title, [step::recover(cluster, Some(local), &[])])
         }
+        START_TIMEOUT if has_only_to_load(cluster, local) => finding.advice(
+            "The others have a quorum, so it needs more time to load its data or to catch up. Set `TimeoutStartSec=0` in its unit.",
+        ),
         // Under systemd, a survivor keeps being stopped for not becoming ready.
         START_TIMEOUT if !cluster.members.is_empty() || has_peers(cluster, found) => {
             if_gone_for_good(cluster, finding)
@@ -181,6 +184,12 @@ fn with_alternatives(
         }
         _ => finding,
     }
+}
+
+fn has_only_to_load(cluster: &ClusterSnapshot, local: &HostMember) -> bool {
+    cluster.reachability().quorum == Reach::Working
+        && !local.peers.is_empty()
+        && local.peers.iter().all(|peer| peer.port == Port::Open)
 }
 
 /// A listed member that does not serve has a finding of the `member-up` rule. Nothing else would report this one.

@@ -7,7 +7,8 @@ use quorate_advice::Title;
 use quorate_advice::text::printable;
 use quorate_host::examination::settings::{INITIAL_CLUSTER, join_entries};
 use quorate_host::examination::{DAMAGED, Entry, Examined, Fault, Next, PEER_URLS, Socket};
-use quorate_observe::{ClusterSnapshot, HostMember, MemberState, PeerAnswer, Reach};
+use quorate_net::MemberUrl;
+use quorate_observe::{ClusterSnapshot, HostMember, MemberState, PeerAnswer, Port, Reach};
 
 use crate::findings::Finding;
 use crate::findings::step;
@@ -32,7 +33,10 @@ pub(super) fn fault(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fau
     if local.peers.iter().any(|peer| peer.has_formed == Some(true)) {
         return None;
     }
-    torn(found).or_else(|| founding(cluster, local)).or_else(|| stale_data(found))
+    torn(found)
+        .or_else(|| client_ports(local))
+        .or_else(|| founding(cluster, local))
+        .or_else(|| stale_data(found))
 }
 
 /// For a cluster that has formed, and expects it.
@@ -141,6 +145,32 @@ fn founding(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
         )
     };
     stale_data(found).or(Some(Fault { next: Next::Nothing, ..fault.fix(fix) }))
+}
+
+/// For a list whose entries accept connections at this member's client port, and do not respond as a peer port does.
+fn client_ports(local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let port_of = |url: &String| MemberUrl::new(url).port;
+    let peer_port = found.peer_urls.iter().find_map(port_of)?;
+    let is_client_url = |url: &String| {
+        let is_open = |peer: &PeerAnswer| {
+            peer.url == *url && peer.port == Port::Open && peer.has_formed.is_none()
+        };
+        port_of(url) != Some(peer_port)
+            && found.identity.client_listeners.iter().any(|own| port_of(own) == port_of(url))
+            && local.peers.iter().any(is_open)
+    };
+    let (name, wrong) = found.initial_cluster.iter().find(|(_, url)| is_client_url(url))?;
+    let mut corrected = found.initial_cluster.clone();
+    for (_, url) in corrected.iter_mut().filter(|(_, url)| is_client_url(url)) {
+        let (scheme, host, _) = MemberUrl::new(url).http_parts()?;
+        *url = format!("{scheme}://{host}:{peer_port}");
+    }
+    let evidence = format!("It has {name}={wrong}, and this member's own peer port is {peer_port}");
+    let fault =
+        Fault::new(FIRST_START, "its --initial-cluster has client URLs in place of peer URLs");
+    let edits = [(INITIAL_CLUSTER, join_entries(&corrected))];
+    Some(with_edits(fault.evidence(printable(evidence.as_bytes())), found, &edits, true))
 }
 
 /// With equal lists, only the token can give two founders different cluster IDs.

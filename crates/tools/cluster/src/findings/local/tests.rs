@@ -1,11 +1,13 @@
 //! The steps that would do harm in the wrong situation.
 
 use quorate_advice::Supervisor;
-use quorate_host::examination::{Deleted, Examined, Fault, State};
+use quorate_host::examination::{Deleted, Examined, Fault, START_TIMEOUT, State};
 
 use crate::findings::tests::finding_in;
 use crate::findings::{Finding, Severity};
-use quorate_observe::{ClusterSnapshot, HostMember, HostReport, Sighting, Stranger, samples};
+use quorate_observe::{
+    ClusterSnapshot, HostMember, HostReport, PeerAnswer, Port, Sighting, Stranger, samples,
+};
 
 /// The first finding about `n1`, which runs in a unit on this host.
 fn about_n1(mut cluster: ClusterSnapshot, change: impl Fn(&mut HostMember)) -> Finding {
@@ -42,6 +44,47 @@ fn a_fault_of_the_next_start_does_not_degrade_the_cluster() {
             about_n1(samples::healthy(), |local| local.examined.faults = vec![fault.clone()]);
         assert_eq!(found.degrades(), !is_forecast);
     }
+}
+
+fn open_peer(url: &str) -> PeerAnswer {
+    PeerAnswer {
+        name: "n2".into(),
+        url: url.into(),
+        port: Port::Open,
+        is_host_up: true,
+        has_formed: None,
+        members: Vec::new(),
+        moved_to: None,
+    }
+}
+
+#[test]
+fn a_start_that_times_out_beside_a_quorum_needs_only_time() {
+    let found = about_n1(samples::one_down(), |local| {
+        local.id = Some(samples::IDS[2]);
+        local.sighting = Sighting::Silent;
+        local.peers = vec![open_peer("http://10.0.0.2:2380")];
+        local.examined.state = State::Failed;
+        local.examined.cause = Some(Fault::new(START_TIMEOUT, "").fix("Start the others too."));
+    });
+    assert!(found.advice.starts_with("The others have a quorum"), "{found:#?}");
+}
+
+#[test]
+fn client_ports_in_the_list_of_members_are_replaced() {
+    let found = about_n1(ClusterSnapshot::empty(), |local| {
+        local.id = None;
+        local.sighting = Sighting::Silent;
+        local.peers = vec![open_peer("http://b:2379")];
+        let found = &mut local.examined;
+        found.state = State::Failed;
+        found.is_data_missing = true;
+        found.peer_urls = vec!["http://a:2380".into()];
+        found.identity.client_listeners = vec!["http://0.0.0.0:2379".into()];
+        found.initial_cluster =
+            vec![("n1".into(), "http://a:2380".into()), ("n2".into(), "http://b:2379".into())];
+    });
+    assert!(found.advice.contains("=n1=http://a:2380,n2=http://b:2380 "), "{found:#?}");
 }
 
 #[test]
