@@ -3,11 +3,11 @@
 
 use testbed::Version::{V3_5_37, V3_6_18, V3_7_4};
 use testbed::hosts::Layout::Systemd;
-use testbed::reference;
+use testbed::{reference, wait_for};
 
 use super::site::Hosts;
 use crate::generated::{Random, setting};
-use crate::journey::Person;
+use crate::journey::{Person, travel};
 
 const ROUNDS_MAX: usize = 3;
 
@@ -96,6 +96,22 @@ fn a_host_has_a_copy_of_another_members_data() {
     site.on(0, &format!("{PRELUDE}\n{clone}\n{START}"));
     site.assert_shows(0, &["it has another member's data"]);
     site.travel(literal_person());
+}
+
+#[test]
+#[ignore = "long"]
+fn a_running_cluster_is_added_as_a_member() {
+    let mut site = Hosts::start(Systemd, reference(V3_6_18, "etcd"), 3);
+    let other = site.lab.add_replacement().unwrap();
+    site.on(other, "systemctl start etcd");
+    let own_keys = site.lab.write_keys(other, 2).unwrap();
+    let url = site.lab.hosts[other].peer_url();
+    let add = format!("quorate ctl --local member add node4 --peer-urls {url}");
+    wait_for("the new member", || site.lab.hosts[0].run(&add)).unwrap();
+    assert!(!site.assert_shows(0, &["belongs to another cluster"]).contains("Stop it"));
+    travel(&mut site, Person { knows: vec!["a cluster of its own"], ..literal_person() });
+    assert_eq!(site.lab.missing_keys(other, &own_keys).unwrap(), [""; 0]);
+    assert_eq!(site.lab.missing_keys(0, &site.keys).unwrap(), [""; 0]);
 }
 
 /// Deletes every member's data, makes a mistake on the first host, and starts the first `n_started` members.

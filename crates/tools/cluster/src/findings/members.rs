@@ -6,7 +6,7 @@ use quorate_net::is_on_every_host;
 use super::certificates::has_lapsed_peer_certificate;
 use super::consistency::with_data_caution;
 use super::links::{self, broken_links, loopback_peer_url, stale_peer_url};
-use super::outsiders::outsider;
+use super::outsiders::{added_by_mistake, outsider};
 use super::pod::Pod;
 use super::quorum::public_endpoint;
 use super::step;
@@ -89,7 +89,9 @@ fn rejected(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Findi
     if matches!(member.leader.known(), Some(Some(_))) || member.has_peer_contact() {
         return None;
     }
-    Some(outsider(snapshot, Rule::MemberUp, &member.label(), &member.peer_urls)?.about([member.id]))
+    let finding = added_by_mistake(snapshot, member)
+        .or_else(|| outsider(snapshot, Rule::MemberUp, &member.label(), &member.peer_urls));
+    Some(finding?.about([member.id]))
 }
 
 /// Reports an advertised URL that leads to another member. A member that is down has a more urgent finding.

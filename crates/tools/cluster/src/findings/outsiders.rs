@@ -1,8 +1,15 @@
 //! Findings about a server that runs in a member's place, but that its peers reject. It looks hung or partitioned, and a
 //! restart does not help.
 
-use super::{Finding, Rule, Severity, two_clusters};
-use quorate_observe::{ClusterId, ClusterSnapshot, Issuer, PeerIdentity};
+use quorate_advice::Title;
+use quorate_advice::text::printable;
+
+use super::quorum::public_endpoint;
+use super::{Finding, Remedy, Rule, Severity, step, two_clusters};
+use crate::plan::Operation;
+use quorate_observe::{
+    ClusterId, ClusterSnapshot, Issuer, MemberSnapshot, MemberState, PeerIdentity, Reach,
+};
 
 /// Reports the server at these peer URLs if it has another cluster ID or another CA than the other members.
 pub(super) fn outsider(
@@ -42,6 +49,35 @@ pub(super) fn outsider(
                  --peer-trusted-ca-file, and then restart it. It rejoins with its data.",
             ),
     )
+}
+
+/// Reports a server that was added as a member while it ran as another cluster. It may have keys of its own, and stopping it
+/// would only leave a member that has never started.
+pub(super) fn added_by_mistake(
+    cluster: &ClusterSnapshot,
+    member: &MemberSnapshot,
+) -> Option<Finding> {
+    let (own, usual) = other_cluster_id(cluster, cluster.audit.ports.identity(&member.peer_urls)?)?;
+    let is_expected = member.state == MemberState::NeverStarted && member.name.is_empty();
+    if !is_expected
+        || cluster.reachability().quorum != Reach::Working
+        || two_clusters::is_successor(cluster, own)
+    {
+        return None;
+    }
+    let urls = printable(member.peer_urls.join(",").as_bytes());
+    let title = format!("the member that was added at {urls} belongs to another cluster");
+    let join = Title::when(
+        "it should join this cluster",
+        "on its host, replace its data, and keep that in a renamed directory",
+    );
+    let remove = Title::when("it should stay a cluster of its own", "remove it from this one");
+    let finding = Finding::new(Rule::MemberUp, Severity::Warning, title)
+        .evidence(format!("its peer port reports cluster ID {own}; the other members have {usual}"))
+        .advice("A server with data cannot join another cluster, so a restart does not help.")
+        .steps(cluster, join, [step::rejoin(cluster, None, public_endpoint(cluster))])
+        .remedy(Remedy::by_plan(cluster, remove, Operation::Remove { member: member.id }));
+    Some(finding)
 }
 
 /// The server's cluster ID and the usual one, if they differ. A cluster that has a leader is not outvoted.
