@@ -27,6 +27,9 @@ pub struct Audit {
     /// Whether `doctor --ssh` has tried the other hosts, so that no step has to send the operator there.
     #[serde(skip)]
     pub is_over_ssh: bool,
+    /// A one-shot check has stopped waiting for `host`.
+    #[serde(skip)]
+    pub is_host_overdue: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_hosts: Vec<super::OtherHost>,
     /// The member on whose host this snapshot was taken, if that is not the operator's.

@@ -72,6 +72,7 @@ fn audit() -> Audit {
         successor_id: None,
         host: None,
         is_over_ssh: false,
+        is_host_overdue: false,
         other_hosts: Vec::new(),
         seen_from: None,
         key_usage: None,

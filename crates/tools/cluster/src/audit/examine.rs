@@ -13,6 +13,9 @@ const DIAGNOSIS_TIME: Duration = Duration::from_secs(7);
 /// A member that has just started gets eight seconds to fail, and a container engine can be slow to respond.
 const HOST_TIME: Duration = Duration::from_secs(12);
 
+/// An overloaded host often has the cause, and a report without it would send the operator elsewhere.
+const BUSY_HOST_TIME: Duration = Duration::from_secs(20);
+
 impl Auditor {
     /// Waits until the snapshot holds the data that every rule needs, as far as the cluster provides it. The time
     /// limit restarts if the members had to be searched for.
@@ -45,10 +48,18 @@ impl Auditor {
     }
 
     /// Like [`Auditor::examine`], but takes up to twice as long if the links are still being
-    /// observed. Observation starts late behind a load balancer, or if the metrics are slow.
+    /// observed. Observation starts late behind a load balancer, or if the metrics are slow. It also waits
+    /// longer for this host.
     pub async fn examine_with_links(&self) -> Arc<ClusterSnapshot> {
         let cluster = self.examine().await;
-        if cluster.awaits_proof_of_links() { self.examine().await } else { cluster }
+        let cluster = if cluster.awaits_proof_of_links() { self.examine().await } else { cluster };
+        let has_host = |cluster: &ClusterSnapshot| cluster.audit.host.is_some();
+        if has_host(&cluster) {
+            return cluster;
+        }
+        let mut cluster = self.collector().wait_until(BUSY_HOST_TIME, has_host).await;
+        Arc::make_mut(&mut cluster).audit.is_host_overdue = !has_host(&cluster);
+        cluster
     }
 
     /// The time limit of [`Auditor::examine`].

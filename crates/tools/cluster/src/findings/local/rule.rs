@@ -9,6 +9,10 @@ use crate::findings::{Finding, Nature, Rule, Severity, Thresholds, Verdict};
 use quorate_observe::{ClusterSnapshot, Gap, Reach};
 
 pub(in crate::findings) fn local_members(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+    if cluster.audit.is_host_overdue {
+        let reason = "the examination of this host did not finish in time";
+        return Verdict::NotChecked(Gap::new(reason, "Check its load, and run this again."));
+    }
     let Some(host) = &cluster.audit.host else {
         return Verdict::NotApplicable("this host was not examined".into());
     };

@@ -4,7 +4,7 @@ use quorate_advice::Supervisor;
 use quorate_host::examination::{Deleted, Examined, Fault, START_TIMEOUT, State};
 
 use crate::findings::tests::finding_in;
-use crate::findings::{Finding, Severity};
+use crate::findings::{Finding, Severity, Thresholds, evaluate};
 use quorate_observe::{
     ClusterSnapshot, HostMember, HostReport, PeerAnswer, Port, Sighting, Stranger, samples,
 };
@@ -44,6 +44,14 @@ fn a_fault_of_the_next_start_does_not_degrade_the_cluster() {
             about_n1(samples::healthy(), |local| local.examined.faults = vec![fault.clone()]);
         assert_eq!(found.degrades(), !is_forecast);
     }
+}
+
+#[test]
+fn a_host_that_was_not_examined_in_time_is_an_unknown() {
+    let mut cluster = samples::healthy();
+    cluster.audit.is_host_overdue = true;
+    let report = evaluate(&cluster, &Thresholds::default());
+    assert!(report.unexplained_gaps().iter().any(|(rules, _)| rules == &["local-member"]));
 }
 
 fn open_peer(url: &str) -> PeerAnswer {
