@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_cluster::findings::{Report, Severity};
+use quorate_cluster::findings::{ClusterState, Report, Severity};
 use quorate_observe::ClusterSnapshot;
 use ratatui::buffer::{Buffer, CellWidth};
 use ratatui::layout::Rect;
@@ -74,7 +74,11 @@ pub fn members(world: &World) -> Listing {
 pub fn check(world: &World) -> (String, u8) {
     let titles = world.report.findings.iter().filter(|finding| finding.severity != Severity::Info);
     let titles: Vec<&str> = titles.map(|finding| finding.title.as_str()).collect();
-    let mut line = format!("{}: {}", world.name(), verdict(world).label);
+    let exit_code = world.report.exit_code(&world.cluster);
+    // A monitor may match the word, and a warning about the future leaves the cluster healthy.
+    let has_forecast = exit_code == 1 && world.report.state == ClusterState::Healthy;
+    let label = if has_forecast { "warning" } else { verdict(world).label };
+    let mut line = format!("{}: {label}", world.name());
     for part in votes(&world.cluster).into_iter().chain(titles.into_iter().map(str::to_owned)) {
         line = line + "; " + &part;
     }
@@ -90,7 +94,7 @@ pub fn check(world: &World) -> (String, u8) {
     } else {
         line += &not_checked(&world.report, CHECK_BYTES_MAX.saturating_sub(line.len()));
     }
-    (line.replace(char::is_control, " "), world.report.exit_code(&world.cluster))
+    (line.replace(char::is_control, " "), exit_code)
 }
 
 /// The "not checked" field that ends the `--check` line, or an empty string. It lists as many causes as fit into `room`

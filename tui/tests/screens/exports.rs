@@ -124,6 +124,8 @@ fn check_names_causes_and_not_rules() {
 
 #[test]
 fn check_status() {
+    let mut near_file_limit = samples::healthy();
+    near_file_limit.members[2].open_files = Value::Known(60_000);
     let since = Duration::from_secs(30);
     let mut cut_off = samples::no_quorum();
     for member in &mut cut_off.members[..2] {
@@ -138,6 +140,7 @@ fn check_status() {
         (ClusterSnapshot::empty(), "connecting"),
         (samples::healthy(), "healthy; 3 of 3 alive, can lose 1"),
         (samples::one_down(), "degraded; 2 of 3 alive, can lose 0"),
+        (near_file_limit, "warning; 3 of 3 alive, can lose 1"),
         (samples::nospace(), "critical; 3 of 3 alive, can lose 1"),
         (samples::no_quorum(), "no quorum; 1 of 3 alive, 2 needed"),
         (cut_off, "no leader visible"),

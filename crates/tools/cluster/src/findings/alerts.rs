@@ -71,7 +71,10 @@ impl<'a> Alerts<'a> {
             Rule::Quota => Some(Alert::Quota),
             Rule::Certificate => {
                 let mut roles = CLUSTER_CERTIFICATES.into_iter();
-                roles.find(|role| is_expiry_of(finding, *role)).map(Alert::Certificate)
+                let role = roles.find(|role| is_expiry_of(finding, *role))?;
+                // A finding about both roles must not end while the peer port is unread.
+                let is_for_peers = finding.topic == Some(super::Topic::PeerCertificate);
+                Some(Alert::Certificate(if is_for_peers { CertificateRole::Peer } else { role }))
             }
             _ => None,
         }

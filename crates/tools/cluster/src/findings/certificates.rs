@@ -144,8 +144,11 @@ impl Group<'_> {
         let nature = if is_forecast { Nature::Forecast } else { Nature::Cause };
         let topic = is_for_peers.then_some(Topic::PeerCertificate);
         let renewal = renewal(cluster, &owners, role).filter(|_| defect == Defect::Expiry);
-        let own_use =
-            if self.also.contains(&Role::Client) { "It is also the file of --cert." } else { "" };
+        let own_use = if self.also.contains(&Role::Client) {
+            "Also renew the file of --cert, if that is another."
+        } else {
+            ""
+        };
         Finding { nature, topic, ..Finding::new(Rule::Certificate, severity, title) }
             .about(owners.iter().map(|member| member.id))
             .subject(subject(defect, role, severity))
@@ -195,7 +198,7 @@ fn subject(defect: Defect, role: Role, severity: Severity) -> String {
 }
 
 /// Whether a finding of this rule is about the expiry of certificates with this role. One about both of a
-/// member's roles counts as the server's.
+/// member's roles has the server's subject.
 pub(super) fn is_expiry_of(finding: &Finding, role: Role) -> bool {
     finding.subject == subject(Defect::Expiry, role, finding.severity)
 }

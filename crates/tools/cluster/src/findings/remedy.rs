@@ -55,8 +55,15 @@ impl Remedy {
 
     /// Whether it changes the member list, or replaces a member's data.
     pub(super) fn changes_members(&self) -> bool {
-        let is_wizard = |step: &Step| matches!(step, Step::Recover(_) | Step::Rejoin(_));
-        self.steps.iter().any(is_wizard)
+        let is_change = |step: &Step| match step {
+            Step::Recover(_) | Step::Rejoin(_) => true,
+            Step::Request(request) => match &request.words[..] {
+                [noun, verb, ..] => noun == "member" && verb != "list",
+                _ => false,
+            },
+            _ => false,
+        };
+        self.steps.iter().any(is_change)
             || matches!(
                 self.act,
                 Some(

@@ -89,7 +89,7 @@ pub(super) fn report_the_rest(report: &mut Report, cluster: &ClusterSnapshot) {
                 format!("{name} was not seen to serve this cluster"),
             )
             .evidence(describe(member))
-            .advice("Read its log. Do not stop or remove another member meanwhile."),
+            .advice("It may still be receiving its data. Read its log. Do not stop or remove another member meanwhile."),
         };
         let is_own =
             |it: &Finding| SERVICE_RULES.contains(&it.rule) && it.members.contains(&member.id);
