@@ -41,6 +41,11 @@ struct Entry {
 }
 
 impl Entry {
+    /// A member has no name until it has served.
+    fn label(&self) -> &str {
+        self.peer_urls.first().filter(|_| self.name.is_empty()).unwrap_or(&self.name)
+    }
+
     fn urls(&self) -> impl Iterator<Item = &String> {
         self.peer_urls.iter().chain(&self.client_urls)
     }
@@ -239,7 +244,7 @@ impl PortSurvey<'_> {
                 identity(entry).is_some_and(|id| id.is_none() || id == chosen.identity.cluster_id);
             let member = PeerPortMember {
                 id: MemberId(entry.id),
-                name: printable(entry.name.as_bytes()),
+                name: printable(entry.label().as_bytes()),
                 is_learner: entry.is_learner,
                 peer_urls: entry.peer_urls.clone(),
                 is_down: self.ports.is_stopped_container(&entry.peer_urls),

@@ -121,7 +121,7 @@ fn if_they_return(plan: &InPlace, lost: &[&MemberFacts]) -> Option<String> {
     if plan.is_majority(lost.iter().copied()) {
         return Some(if is_managed { REJOIN_LOST_HOSTS } else { KEEP_LOST_STOPPED }.to_owned());
     }
-    let names = Vec::from_iter(lost.iter().map(|old| old.name.as_str()));
+    let names = Vec::from_iter(lost.iter().map(|old| old.label()));
     (is_managed && !names.is_empty())
         .then(|| format!("If {} returns, run `rejoin` on its host.", names.join(" or ")))
 }

@@ -12,7 +12,6 @@ use quorate_net::host_of;
 use serde::{Deserialize, Serialize};
 
 use crate::inventory::{Inventory, count_voters};
-use crate::member::MemberTarget;
 use crate::text::list;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,7 +190,7 @@ impl InPlace {
         if stopped.is_empty() || self.may_serve() {
             return None;
         }
-        let names = list(&Vec::from_iter(stopped.iter().map(|old| old.name.as_str())));
+        let names = list(&Vec::from_iter(stopped.iter().map(|old| old.label())));
         let hosts = stopped.iter().filter_map(|old| Some(host_of(old.peer_urls.first()?)));
         Some(Unexamined { names, hosts: Vec::from_iter(hosts).join(",") })
     }
@@ -201,9 +200,8 @@ impl InPlace {
         let is_survivor = |old: &&MemberFacts| {
             // A WAL that is joined to a backup has no database to start with.
             let mut members = self.members().skip(usize::from(self.inventory.joined().is_some()));
-            members.any(|(host, member)| {
-                host.log_end.is_some() && MemberTarget::of(member).shares_peer_url(&old.peer_urls)
-            })
+            members
+                .any(|(host, member)| host.log_end.is_some() && member.is_listed_at(&old.peer_urls))
         };
         let stopped = self.stopped();
         let survivors = self.old_members.iter().filter(is_survivor);

@@ -249,6 +249,12 @@ impl quorate_observe::Listed for MemberFacts {
 }
 
 impl MemberFacts {
+    /// For messages. A member has no name until it has served.
+    pub fn label(&self) -> &str {
+        let url = self.peer_urls.first().filter(|_| self.name.is_empty());
+        url.map_or(&self.name, |url| quorate_net::host_of(url))
+    }
+
     /// A malformed ID yields 0, which no member has.
     pub fn member_id(&self) -> MemberId {
         self.id.parse().unwrap_or(MemberId(0))

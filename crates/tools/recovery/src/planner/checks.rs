@@ -120,7 +120,7 @@ pub fn reject_accidental_cluster(catalogue: &Catalogue, survivors: &[WithData<'_
 /// Only a person can then decide, so `--yes` is not enough.
 pub fn reject_guess(planner: &Planner<'_>, in_place: &InPlace) -> Result<()> {
     let (options, unresolved) = (planner.options, in_place.unresolved());
-    let names: Vec<_> = unresolved.iter().map(|old| old.name.as_str()).collect();
+    let names: Vec<_> = unresolved.iter().map(|old| old.label()).collect();
     let is_guess = in_place.evidence.leaderless.is_empty() && in_place.is_majority(unresolved);
     if !is_guess || !options.yes {
         return Ok(());

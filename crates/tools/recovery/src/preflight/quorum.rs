@@ -181,7 +181,7 @@ fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Planning<()> 
 }
 
 fn names(members: &[&MemberFacts]) -> String {
-    Vec::from_iter(members.iter().map(|member| member.name.as_str())).join(", ")
+    Vec::from_iter(members.iter().map(|member| member.label())).join(", ")
 }
 
 fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> Stop {

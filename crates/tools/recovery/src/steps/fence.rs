@@ -55,7 +55,7 @@ async fn reject_responding(members: &[MemberFacts]) -> Result<String> {
     if alive.is_empty() {
         return Ok(format!("none of {} members responds", members.len()));
     }
-    let names: Vec<_> = alive.iter().map(|member| member.name.as_str()).collect();
+    let names: Vec<_> = alive.iter().map(|member| member.label()).collect();
     let hint = if is_majority(count_voters(alive), count_voters(members)) {
         "A majority responds: the cluster is not lost. Repair the failed members instead: remove \
          each, then add it again as a learner."
@@ -261,6 +261,6 @@ async fn probe_old_members(workspace: &Workspace, in_place: &InPlace) -> Result<
     found.retain(|(_, view)| view.cluster_id != Some(new_id));
     // A majority that is still electing its leader counts too.
     let is_majority = in_place.is_majority(found.iter().map(|(member, _)| *member));
-    let names: Vec<_> = found.iter().map(|(member, _)| member.name.as_str()).collect();
+    let names: Vec<_> = found.iter().map(|(member, _)| member.label()).collect();
     Ok((names.join(", "), is_majority || found.iter().any(|(_, view)| view.has_quorum())))
 }
