@@ -155,6 +155,39 @@ fn no_founder_listens_at_its_peer_url() {
     site.lab.wait_for_voters(&[0, 1, 2]).unwrap();
 }
 
+/// <https://github.com/etcd-io/etcd/issues/10128>
+#[test]
+#[ignore = "long"]
+fn peer_tls_that_was_turned_on_everywhere_at_once_ends_up_on() {
+    let mut site = found_with("", 0);
+    site.on_all(&format!(
+        "sed -i -E '/PEER_URLS|INITIAL_CLUSTER/s/https/http/g' /etc/default/etcd\n{START}"
+    ));
+    site.keys = site.lab.write_keys(0, 3).unwrap();
+    site.on_all("systemctl kill -s KILL etcd; systemctl stop etcd; sed -i s/http:/https:/g /etc/default/etcd");
+    site.on_all(START);
+    let follow = |site: &mut Hosts, at: usize, words: &str| {
+        let report = site.assert_shows(at, &[words]);
+        let host = site.lab.hosts[at].name.clone();
+        assert!(obey(site, &host, &report));
+        site.on(at, "systemctl restart --no-block etcd; sleep 5");
+    };
+    follow(&mut site, 0, "has to be unencrypted once more");
+    follow(&mut site, 1, "has to be unencrypted once more");
+    site.keys.extend(site.lab.write_keys(0, 1).unwrap());
+    for at in [2, 1, 0] {
+        if at < 2 {
+            follow(&mut site, at, "its peer traffic is not encrypted");
+        }
+        let report = site.assert_shows(at, &["now uses TLS"]);
+        let (_, rest) = report.split_once("register it: ").unwrap();
+        site.on(at, rest.split_inclusive("--guarded").next().unwrap());
+    }
+    let members = site.lab.etcdctl(0, &["member", "list"]).unwrap();
+    assert!(!members.contains("http://"), "{members}");
+    assert_eq!(site.lab.missing_keys(2, &site.keys).unwrap(), [""; 0]);
+}
+
 /// The third member has yet to start, so no cluster has formed.
 #[test]
 #[ignore = "long"]

@@ -4,7 +4,8 @@
 //! that it ended the attempt, and only if it was written shortly before that end.
 
 use crate::examination::reasons::{
-    DEPENDENCY, EXITS, KUBELET, REJECTED_EXPIRY, REJECTED_USAGE, Reason, SLOW_DISK, WAITS,
+    DEPENDENCY, EXITS, KUBELET, REJECTED_EXPIRY, REJECTED_NAME, REJECTED_USAGE, Reason, SLOW_DISK,
+    WAITS,
 };
 use crate::installation::{Attempt, Ending, LogLine, Writer};
 use jiff::{SignedDuration, Timestamp};
@@ -226,7 +227,7 @@ impl Log {
 
     /// A caller that has a certificate of the right CA, which is unusable. Only the log shows other hosts' certificates.
     pub(crate) fn rejected_certificate(&self) -> Option<Clue<'_>> {
-        let reasons = [&REJECTED_EXPIRY, &REJECTED_USAGE];
+        let reasons = [&REJECTED_EXPIRY, &REJECTED_USAGE, &REJECTED_NAME];
         self.messages.iter().rev().find_map(|message| {
             // A slow request is logged with its key, which may hold any text.
             let is_rejection = message.text.starts_with("rejected connection");
@@ -297,6 +298,12 @@ mod tests {
             "tls: failed to verify certificate: x509: certificate has expired or is not yet valid";
         for (second, heading, error, is_found) in [
             (990, "rejected connection on client endpoint", expired, true),
+            (
+                990,
+                "rejected connection on peer endpoint",
+                "tls: 10.0.0.2 does not match any of DNSNames",
+                true,
+            ),
             (900, "rejected connection on client endpoint", expired, false),
             (990, "rejected connection on client endpoint", "EOF", false),
             (990, "slow request for rejected connection", expired, false),

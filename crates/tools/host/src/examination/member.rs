@@ -13,7 +13,7 @@ use crate::examination::reasons::{
 use crate::examination::settings::{self, Places};
 use crate::examination::supervisor::supervisor_of;
 use crate::examination::system::process_start;
-use crate::examination::tls::CLIENT_CA;
+use crate::examination::tls::{CLIENT_CA, PEER_CA};
 use crate::examination::{data, edits, files, first_start, flags, history, outlook, redact};
 use crate::installation::{Attempt, Control, Ending, Installation, last_attempt, next_start};
 use jiff::{SignedDuration, Timestamp};
@@ -137,7 +137,7 @@ pub struct Symptom<'a> {
 /// otherwise be about a broken peer.
 pub fn examine_serving(member: &Installation, is_alone: bool) -> Examined {
     let mut found = running(member, &Checker::new(member));
-    if !is_alone && member.value(CLIENT_CA).is_empty() {
+    if !is_alone && [CLIENT_CA, PEER_CA].iter().all(|ca| member.value(ca).is_empty()) {
         return found;
     }
     let attempt = last_attempt(member, Timestamp::now());
@@ -208,14 +208,8 @@ pub fn examine_with(
         Some(reason) => faults.iter().position(|fault| fault.id == reason.id),
         None => faults.iter().position(explains).filter(|_| state != State::Stopped),
     };
-    let mut cause = at.map(|at| faults.remove(at));
-    cause = cause.or_else(|| as_logged(member, state, clue.as_ref()?)).or(signalled);
-    // Another start would only fail at the next fault.
-    if let Some(at) =
-        faults.iter().position(explains).filter(|_| cause.as_ref().is_some_and(|it| it.is_past))
-    {
-        cause = Some(faults.remove(at));
-    }
+    let cause = at.map(|at| faults.remove(at)).or_else(|| as_logged(member, state, clue.as_ref()?));
+    let cause = cause.or(signalled).map(|cause| present_cause(cause, &mut faults, explains));
     faults.extend(
         unresolved.map(|clue| Fault::of(&UNRESOLVED_PEER).evidence(quote(&attempt, &clue).text)),
     );
@@ -244,6 +238,16 @@ pub fn examine_with(
         data_nearby: data::nearby(member),
         ..outline(member, &tls, state)
     }
+}
+
+/// Once the cause of the last failure is gone, another start would only fail at the next fault.
+fn present_cause(
+    cause: Fault,
+    faults: &mut Vec<Fault>,
+    stops_it: impl Fn(&Fault) -> bool,
+) -> Fault {
+    let next = faults.iter().position(stops_it).filter(|_| cause.is_past);
+    next.map_or(cause, |at| faults.remove(at))
 }
 
 /// The reason in its log, where the host shows no such fault. If we check for it, it has been corrected since.

@@ -113,6 +113,9 @@ mod rows {
     pub const REJECTED_USAGE: Reason = reason("rejects-client", &["rejected connection … failed to verify … incompatible key usage"],
         "it has just rejected a certificate that does not allow clientAuth",
         "Its log has the caller's address. If that is its own, its HTTP gateway needs a server certificate with clientAuth.", Nothing);
+    pub const REJECTED_NAME: Reason = reason("rejects-peer", &["rejected connection … does not match any of DNSNames"],
+        "it has just rejected a peer whose certificate does not match its address",
+        "Reissue that peer's certificate with its IP address, or with the name that reverse DNS has for it.", Nothing);
     pub const NAME: Reason = reason("name", &["couldn't find local name"],
         "its name is not in --initial-cluster", "Make `--name` and its entry in `--initial-cluster` agree.", Edit("initial-cluster"));
     pub const PEER_URL: Reason = reason("peer-url", &["but missing from --initial-", "to match --initial-cluster", "--initial-cluster must include"],

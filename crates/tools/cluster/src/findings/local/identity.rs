@@ -2,11 +2,12 @@
 
 use quorate_advice::Supervisor;
 use quorate_advice::text::printable;
+use quorate_host::examination::tls::CLIENT_CA;
 use quorate_host::examination::{
-    CLIENT_LISTENERS, CLIENT_URLS, Fault, Identity, Next, PEER_LISTENERS, Socket, Weight,
+    CLIENT_LISTENERS, CLIENT_URLS, Fault, Identity, Next, PEER_LISTENERS, PEER_URLS, Socket, Weight,
 };
 use quorate_net::{MemberUrl, is_loopback};
-use quorate_observe::{ClusterSnapshot, HostMember, MemberSnapshot, Reach};
+use quorate_observe::{ClusterSnapshot, HostMember, MemberSnapshot, MemberState, Reach};
 
 use super::fix::{about, lesser};
 use crate::findings::step::has_peers;
@@ -40,6 +41,7 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
         let fault = closed_peer_url(cluster, local)?;
         Some(Finding { nature: Nature::Cause, ..lesser(cluster, local, &fault) })
     });
+    let peers = peers.or_else(|| Some(lesser(cluster, local, &unfinished_tls(cluster, local)?)));
     let clients = overwritten(cluster, local)
         .or_else(|| closed_client_url(cluster, local))
         .or_else(|| only_local_clients(cluster, local));
@@ -52,13 +54,15 @@ fn unregistered(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding
     let listed = cluster.member(local.id?).filter(|_| local.has_moved)?;
     let table = &local.examined.identity;
     // A listener alone may be mistyped, and is put back as easily as a URL is registered.
-    let is_meant = table.has_peer_url_setting || !is_dead_end(table, &listed.peer_urls);
+    let adds_tls = has_tls(&table.settings.peer_urls) && !has_tls(&listed.peer_urls);
+    let is_meant = table.has_peer_url_setting || adds_tls || !is_dead_end(table, &listed.peer_urls);
     if !is_meant || cluster.reachability().quorum != Reach::Working {
         return None;
     }
     let peer_urls = local.examined.peer_urls.clone();
     let severity = if cluster.members.len() > 1 { Severity::Warning } else { Severity::Info };
-    let title = " has moved, but is still registered at its old peer URL";
+    let change = if adds_tls { "now uses TLS" } else { "has moved" };
+    let title = &format!(" {change}, but is still registered at its old peer URL");
     let finding = about(local, "peer-url", severity, title)
         .evidence(format!(
             "{} is unreachable, and its settings have {}",
@@ -72,6 +76,14 @@ fn unregistered(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding
             Operation::UpdatePeerUrls { member: listed.id, peer_urls },
         ));
     Some(Finding { nature: Nature::Cause, ..finding })
+}
+
+fn has_tls(urls: &[String]) -> bool {
+    urls.iter().any(|url| MemberUrl::new(url).is_tls())
+}
+
+fn with_tls(urls: &[String]) -> String {
+    urls.join(",").replace("http://", "https://")
 }
 
 fn is_dead_end(table: &Identity, urls: &[String]) -> bool {
@@ -93,9 +105,57 @@ pub(super) fn closed_peer_url(cluster: &ClusterSnapshot, local: &HostMember) -> 
             list(registered),
             list(&table.peer_listeners)
         ))
-        .fix(table.advice_to_listen.get(url)?);
+        .fix(keeping_tls(cluster, local, registered, table.advice_to_listen.get(url)?));
     let weight = if has_peers(cluster, found) { Weight::Warning } else { Weight::Note };
     Some(Fault { next: Next::Edit(PEER_LISTENERS.to_owned()), weight, ..fault })
+}
+
+/// `listen` would turn TLS off if the operator has just turned it on. Only a cluster without a quorum needs that, and the
+/// advertised URL then keeps the change on record for [`unfinished_tls`].
+fn keeping_tls(
+    cluster: &ClusterSnapshot,
+    local: &HostMember,
+    registered: &[String],
+    listen: &str,
+) -> String {
+    let found = &local.examined;
+    let table = &found.identity;
+    if has_tls(registered) || !has_tls(&table.peer_listeners) {
+        return listen.to_owned();
+    }
+    let mut advertise = String::new();
+    if !table.has_peer_url_setting || !has_tls(&table.settings.peer_urls) {
+        advertise = found.places.edits(&[(PEER_URLS, with_tls(registered))]);
+    }
+    if cluster.reachability().quorum == Reach::Working && !advertise.is_empty() {
+        return format!("{advertise} After the restart, `doctor` shows how to register that URL.");
+    }
+    format!(
+        "Registering an https URL needs a quorum, so its peer traffic has to be unencrypted once more. {listen} {advertise} \
+         Once the cluster serves, `doctor` shows how to turn TLS on, for one member at a time."
+    )
+}
+
+/// The second half of [`keeping_tls`].
+fn unfinished_tls(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let found = &local.examined;
+    let table = &found.identity;
+    let registered = &table.listed.as_ref()?.peer_urls;
+    let is_unfinished = table.has_peer_url_setting
+        && has_tls(&table.settings.peer_urls)
+        && !has_tls(registered)
+        && !has_tls(&table.peer_listeners);
+    if !is_unfinished
+        || !has_peers(cluster, found)
+        || cluster.reachability().quorum != Reach::Working
+    {
+        return None;
+    }
+    let listen = table.advice_to_listen.get(table.settings.peer_urls.first()?)?;
+    let fault = Fault::new("peer-tls", "its peer traffic is not encrypted, although its settings advertise TLS")
+        .evidence(format!("It is registered at {}, and its settings have {}", list(registered), list(&table.settings.peer_urls)))
+        .fix(format!("{listen} After the restart, run `doctor` here to register that URL, before you change another member."));
+    Some(Fault { next: Next::Edit(PEER_LISTENERS.to_owned()), ..fault })
 }
 
 /// A member publishes its name and its client URLs once at each start. So does a server with a copy of its data.
@@ -124,7 +184,10 @@ fn closed_client_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fa
             let value = Vec::from_iter(corrected.cloned()).join(",");
             (CLIENT_URLS, found.places.edits(&[(CLIENT_URLS, value)]))
         }
-        None => (CLIENT_LISTENERS, table.advice_to_listen.get(url)?.clone()),
+        None if may_open(cluster, local, url) => {
+            (CLIENT_LISTENERS, table.advice_to_listen.get(url)?.clone())
+        }
+        None => return Some(local_clients(local)),
     };
     let fault =
         Fault::new(CLIENT_LISTENERS, "it does not listen at the URL that it advertises to clients")
@@ -139,24 +202,51 @@ fn closed_client_url(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fa
     Some(Fault { next: Next::Edit(setting.to_owned()), weight, ..fault })
 }
 
+/// Whether a listener at `url` lets nobody in whom the cluster keeps out now. A closed port may be the only protection.
+fn may_open(cluster: &ClusterSnapshot, local: &HostMember, url: &str) -> bool {
+    let found = &local.examined;
+    if MemberUrl::new(url).is_tls() && found.certificates.contains_key(CLIENT_CA) {
+        return true;
+    }
+    let is_as_open = |other: &MemberSnapshot| {
+        let is_remote =
+            |endpoint: &String| !is_loopback(endpoint) && !MemberUrl::new(endpoint).is_tls();
+        Some(other.id) != local.id
+            && other.state == MemberState::Healthy
+            && other.endpoint.as_ref().is_some_and(is_remote)
+    };
+    cluster.members.iter().any(is_as_open)
+}
+
 /// etcd's default, which surprises whoever connects from another host.
 fn only_local_clients(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let found = &local.examined;
     let listeners = &found.identity.client_listeners;
     let is_local = !listeners.is_empty() && listeners.iter().all(|url| is_loopback(url));
-    if !is_local || has_peers(cluster, found) || found.supervisor == Supervisor::None {
-        return None;
-    }
+    (is_local && !has_peers(cluster, found) && found.supervisor != Supervisor::None)
+        .then(|| local_clients(local))
+}
+
+/// A note, because that may be meant.
+fn local_clients(local: &HostMember) -> Fault {
+    let found = &local.examined;
+    let listeners = &found.identity.client_listeners;
     let place = found.places.get(CLIENT_LISTENERS);
     let fix = format!(
-        "If other hosts need it, set up TLS, and put this host's address into {} and {} in {}.",
+        "If other hosts need it, set up TLS with client certificates, and give {} and {} in {} the same URL of this host.",
         place.form.name(CLIENT_LISTENERS),
         place.form.name(CLIENT_URLS),
         place.text
     );
-    let fault = Fault::new("local-clients", "it accepts clients only from its own host");
-    let fault = fault.evidence(format!("It listens at {}", list(listeners))).fix(fix);
-    Some(Fault { next: Next::Edit(CLIENT_LISTENERS.to_owned()), weight: Weight::Note, ..fault })
+    let cause = if listeners.iter().all(|url| is_loopback(url)) {
+        "it accepts clients only from its own host"
+    } else {
+        "it accepts no clients at the URL that it advertises"
+    };
+    let fault = Fault::new("local-clients", cause)
+        .evidence(format!("It listens at {}", list(listeners)))
+        .fix(fix);
+    Fault { next: Next::Edit(CLIENT_LISTENERS.to_owned()), weight: Weight::Note, ..fault }
 }
 
 /// The URL of its listener at that address, if that has the same port, or the port that the other members advertise.

@@ -1,7 +1,7 @@
 //! The steps that would do harm in the wrong situation.
 
 use quorate_advice::Supervisor;
-use quorate_host::examination::{Deleted, Examined, Fault, START_TIMEOUT, State};
+use quorate_host::examination::{Deleted, Examined, Fault, START_TIMEOUT, Socket, State};
 
 use crate::findings::tests::finding_in;
 use crate::findings::{Finding, Severity, Thresholds, evaluate};
@@ -52,6 +52,20 @@ fn a_host_that_was_not_examined_in_time_is_an_unknown() {
     cluster.audit.is_host_overdue = true;
     let report = evaluate(&cluster, &Thresholds::default());
     assert!(report.unexplained_gaps().iter().any(|(rules, _)| rules == &["local-member"]));
+}
+
+#[test]
+fn no_advice_opens_an_unprotected_client_port() {
+    const URL: &str = "http://10.0.0.1:2379";
+    let found = about_n1(samples::healthy(), |local| {
+        let table = &mut local.examined.identity;
+        table.settings.client_urls = vec![URL.into()];
+        table.client_listeners = vec!["https://127.0.0.1:2379".into()];
+        table.sockets.insert(URL.into(), Socket::Closed);
+        table.advice_to_listen.insert(URL.into(), "Listen there.".into());
+    });
+    assert_eq!(found.severity, Severity::Info);
+    assert!(!found.advice.contains("Listen there"), "{found:#?}");
 }
 
 fn open_peer(url: &str) -> PeerAnswer {
