@@ -48,6 +48,6 @@ pub fn is_in_memory(_: &Path) -> bool {
 /// The end of a long log does not show it.
 pub(crate) fn process_start(pid: u32) -> Option<Timestamp> {
     let started = Timestamp::try_from(Host::current().process_start(pid)?).ok()?;
-    // The boot time and this second are both rounded down.
-    Timestamp::from_second(started.as_second() + 1).ok()
+    // The boot time is rounded down, and a file that changed before the start must not seem newer.
+    started.checked_add(jiff::SignedDuration::from_secs(1)).ok()
 }
