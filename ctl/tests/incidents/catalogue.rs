@@ -300,7 +300,7 @@ catalogue! {
     #[ignore = "long"]
     wrong_peer_listener: members::listen_on_another_peer_port,
         finds "member-up" "no member can connect to its peer URL" on ["m3"],
-        fix ByHand("check its --listen-peer-urls", members::listen_at_peer_url);
+        fix ByHand("Set --listen-peer-urls=", members::listen_at_peer_url);
     #[ignore = "long"]
     quota_full_while_clients_retry: space::history_fills_quota_while_clients_retry,
         finds "alarm" "NOSPACE" on Alarmed,

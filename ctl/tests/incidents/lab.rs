@@ -78,6 +78,17 @@ pub struct Lab {
     dir: TempDir,
 }
 
+impl Drop for Lab {
+    /// The logs are deleted with the directory, and only they show why a member has exited.
+    fn drop(&mut self) {
+        for member in self.members.iter_mut().filter(|_| std::thread::panicking()) {
+            if !member.process.is_running() {
+                println!("== {} is not running:\n{}", member.name, member.process.log_end());
+            }
+        }
+    }
+}
+
 impl Lab {
     pub fn new(server: Server) -> Lab {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();

@@ -85,7 +85,7 @@ fn the_advice_repairs_one_or_two_mistakes() {
     }
 }
 
-/// The copy also publishes its name and its client URL for the original, until that restarts.
+/// The copy is not started, because chance would then decide whether it or the original crashes.
 #[test]
 #[ignore = "long"]
 fn a_host_has_a_copy_of_another_members_data() {
@@ -93,7 +93,7 @@ fn a_host_has_a_copy_of_another_members_data() {
     site.on(1, "cp -a /var/lib/etcd/default/member /mnt/shared/clone");
     let clone =
         "systemctl stop etcd; rm -r $data; cp -a /mnt/shared/clone $data; chown -R etcd: $data";
-    site.on(0, &format!("{PRELUDE}\n{clone}\n{START}"));
+    site.on(0, &format!("{PRELUDE}\n{clone}"));
     site.assert_shows(0, &["it has another member's data"]);
     site.travel(literal_person());
 }

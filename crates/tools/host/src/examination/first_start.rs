@@ -40,8 +40,10 @@ fn other_name(member: &Installation, list: &[(String, String)]) -> Option<Fault>
     });
     match at_own_url {
         Some((name, url)) if *name != member.name => {
+            let cause =
+                if is_listed { "--initial-cluster has another name for it" } else { NAME.cause };
             let fault = Fault::of(&NAME)
-                .cause("--initial-cluster has another name for it")
+                .cause(cause)
                 .evidence(format!("Its name is {}, and the list has {name}={url}", member.name));
             Some(with_edit(fault, member, "name", name.clone()))
         }

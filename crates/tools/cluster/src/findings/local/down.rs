@@ -46,7 +46,7 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
         || identity::closed_peer_url(cluster, local).filter(|_| found.state != State::Stopped);
     let at_peers =
         peers::cause(cluster, local).or_else(closed).filter(|_| may_wait_for_peers(found));
-    let of_identity = identity::borrowed_data(local)
+    let of_identity = identity::borrowed_data(cluster, local)
         .or_else(|| first_start::fault(cluster, local).filter(|_| is_about_membership(found)));
     if of_identity.is_some() {
         outdated = None;

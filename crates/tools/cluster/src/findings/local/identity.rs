@@ -4,10 +4,11 @@ use quorate_advice::Supervisor;
 use quorate_advice::text::printable;
 use quorate_host::examination::tls::CLIENT_CA;
 use quorate_host::examination::{
-    CLIENT_LISTENERS, CLIENT_URLS, Fault, Identity, Next, PEER_LISTENERS, PEER_URLS, Socket, Weight,
+    CLIENT_LISTENERS, CLIENT_URLS, Fault, Identity, Next, PEER_LISTENERS, PEER_URLS, Socket, State,
+    Weight,
 };
 use quorate_net::{MemberUrl, is_loopback};
-use quorate_observe::{ClusterSnapshot, HostMember, MemberSnapshot, MemberState, Reach};
+use quorate_observe::{ClusterSnapshot, HostMember, MemberSnapshot, MemberState, Port, Reach};
 
 use super::fix::{about, lesser};
 use crate::findings::step::has_peers;
@@ -20,8 +21,8 @@ fn list(urls: &[String]) -> String {
     printable(urls.join(",").as_bytes())
 }
 
-/// Two servers with one ID disturb each other, so it must not keep running.
-pub(super) fn borrowed_data(local: &HostMember) -> Option<Fault> {
+/// Two servers with one ID disturb each other.
+pub(super) fn borrowed_data(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let table = &local.examined.identity;
     let owner = table.data_owner()?;
     let evidence = format!(
@@ -29,10 +30,17 @@ pub(super) fn borrowed_data(local: &HostMember) -> Option<Fault> {
         list(&owner.peer_urls),
         list(&table.settings.peer_urls)
     );
-    let fault = Fault::new("borrowed-data", "it has another member's data")
-        .evidence(evidence)
-        .fix("That happens when a disk or a virtual machine is cloned. If `--data-dir` is wrong, correct only that.");
-    Some(Fault { next: Next::Replace, ..fault })
+    let fault = Fault::new("borrowed-data", "it has another member's data").evidence(evidence);
+    // The original crashes once the leader expects the entries of it that the copy has acknowledged.
+    let is_down = |url: &String| {
+        cluster.audit.ports.peer_ports.get(url).is_some_and(|port| *port != Port::Open)
+    };
+    if local.examined.state == State::Running && owner.peer_urls.iter().all(is_down) {
+        let fix = "That member is down, and this copy may vote in its place. Keep it running, and take a backup first.";
+        return Some(Fault { next: Next::Nothing, ..fault.fix(fix) });
+    }
+    let fix = "That happens when a disk or a virtual machine is cloned. If `--data-dir` is wrong, correct only that.";
+    Some(Fault { next: Next::Replace, ..fault.fix(fix) })
 }
 
 /// For a member that runs.

@@ -1,7 +1,9 @@
 //! The steps that would do harm in the wrong situation.
 
 use quorate_advice::Supervisor;
-use quorate_host::examination::{Deleted, Examined, Fault, START_TIMEOUT, Socket, State};
+use quorate_host::examination::{
+    Deleted, Entry, Examined, Fault, Identity, START_TIMEOUT, Socket, State,
+};
 
 use crate::findings::tests::finding_in;
 use crate::findings::{Finding, Severity, Thresholds, evaluate};
@@ -66,6 +68,45 @@ fn no_advice_opens_an_unprotected_client_port() {
     });
     assert_eq!(found.severity, Severity::Info);
     assert!(!found.advice.contains("Listen there"), "{found:#?}");
+}
+
+#[test]
+fn a_copy_that_stands_in_for_its_original_is_not_replaced() {
+    let entry =
+        |id, url: &str| Entry { id: Some(id), peer_urls: vec![url.into()], ..Entry::default() };
+    let here = "http://10.0.0.1:2380";
+    let there = "http://10.0.0.2:2380";
+    for port in [Port::Open, Port::Refused] {
+        let mut cluster = samples::healthy();
+        cluster.audit.ports.peer_ports.insert(there.into(), port);
+        let found = about_n1(cluster, |local| {
+            local.examined.identity = Identity {
+                settings: entry(0, here),
+                has_peer_url_setting: true,
+                data: Some(entry(2, there)),
+                others: vec![entry(1, here)],
+                sockets: [(here.into(), Socket::Own), (there.into(), Socket::Foreign)].into(),
+                ..Identity::default()
+            };
+        });
+        assert!(found.title.ends_with("it has another member's data"), "{found:#?}");
+        assert_eq!(
+            format!("{found:?}").contains("quorate rejoin"),
+            port == Port::Open,
+            "{found:#?}"
+        );
+    }
+}
+
+#[test]
+fn a_member_that_a_copy_has_renamed_is_to_be_restarted() {
+    let mut cluster = samples::healthy();
+    for member in &mut cluster.members[..2] {
+        member.name = "n1".into();
+        member.client_urls = vec!["http://10.0.0.1:2379".into()];
+    }
+    let found = finding_in(&cluster, "member-up");
+    assert_eq!(found.title, "the member at http://10.0.0.2:2380 is listed as a second n1");
 }
 
 fn open_peer(url: &str) -> PeerAnswer {
