@@ -81,7 +81,10 @@ pub struct Lab {
 impl Drop for Lab {
     /// The logs are deleted with the directory, and only they show why a member has exited.
     fn drop(&mut self) {
-        for member in self.members.iter_mut().filter(|_| std::thread::panicking()) {
+        if !std::thread::panicking() {
+            return;
+        }
+        for member in &mut self.members {
             if !member.process.is_running() {
                 println!("== {} is not running:\n{}", member.name, member.process.log_end());
             }

@@ -43,7 +43,10 @@ struct Entry {
 impl Entry {
     /// A member has no name until it has served.
     fn label(&self) -> &str {
-        self.peer_urls.first().filter(|_| self.name.is_empty()).unwrap_or(&self.name)
+        match self.peer_urls.first() {
+            Some(url) if self.name.is_empty() => url,
+            _ => &self.name,
+        }
     }
 
     fn urls(&self) -> impl Iterator<Item = &String> {

@@ -109,7 +109,7 @@ fn a_running_cluster_is_added_as_a_member() {
     let add = format!("quorate ctl --local member add node4 --peer-urls {url}");
     wait_for("the new member", || site.lab.hosts[0].run(&add)).unwrap();
     assert!(!site.assert_shows(0, &["belongs to another cluster"]).contains("Stop it"));
-    travel(&mut site, Person { knows: vec!["a cluster of its own"], ..literal_person() });
+    travel(&mut site, Person { knows: vec!["a separate cluster"], ..literal_person() });
     assert_eq!(site.lab.missing_keys(other, &own_keys).unwrap(), [""; 0]);
     assert_eq!(site.lab.missing_keys(0, &site.keys).unwrap(), [""; 0]);
 }

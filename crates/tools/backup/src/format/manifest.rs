@@ -251,8 +251,10 @@ impl quorate_observe::Listed for MemberFacts {
 impl MemberFacts {
     /// For messages. A member has no name until it has served.
     pub fn label(&self) -> &str {
-        let url = self.peer_urls.first().filter(|_| self.name.is_empty());
-        url.map_or(&self.name, |url| quorate_net::host_of(url))
+        match self.peer_urls.first() {
+            Some(url) if self.name.is_empty() => quorate_net::host_of(url),
+            _ => &self.name,
+        }
     }
 
     /// A malformed ID yields 0, which no member has.

@@ -66,11 +66,10 @@ pub(super) fn namesake(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Op
         (&other.name, &other.client_urls) == (&member.name, &member.client_urls)
             && is_on_host_of(other)
     };
-    cluster
-        .members
-        .iter()
-        .find(is_original)
-        .filter(|_| member.state == MemberState::Healthy && !is_on_host_of(member))?;
+    if member.state != MemberState::Healthy || is_on_host_of(member) {
+        return None;
+    }
+    cluster.members.iter().find(is_original)?;
     let title =
         format!("the member at {} is listed as a second {}", peer_urls(member), member.label());
     let finding = Finding::new(Rule::MemberUp, Severity::Warning, title)

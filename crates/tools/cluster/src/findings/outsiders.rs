@@ -51,7 +51,7 @@ pub(super) fn outsider(
     )
 }
 
-/// Reports a server that was added as a member while it ran as another cluster. It may have keys of its own, and stopping it
+/// Reports a server that was added as a member while it ran as another cluster. It may hold keys, and stopping it
 /// would only leave a member that has never started.
 pub(super) fn added_by_mistake(
     cluster: &ClusterSnapshot,
@@ -71,7 +71,7 @@ pub(super) fn added_by_mistake(
         "it should join this cluster",
         "on its host, replace its data, and keep that in a renamed directory",
     );
-    let remove = Title::when("it should stay a cluster of its own", "remove it from this one");
+    let remove = Title::when("it should stay a separate cluster", "remove it from this one");
     let finding = Finding::new(Rule::MemberUp, Severity::Warning, title)
         .evidence(format!("its peer port reports cluster ID {own}; the other members have {usual}"))
         .advice("A server with data cannot join another cluster, so a restart does not help.")

@@ -167,7 +167,7 @@ fn raft_timeouts(member: &Installation) -> Option<Fault> {
 fn host_name(member: &Installation, setting: &str) -> Option<Fault> {
     let is_name = |url: &&str| {
         let url = MemberUrl::new(url);
-        !url.is_unix() && url.ip().is_none() && !["", "localhost"].contains(&url.host)
+        !url.is_unix() && listeners::is_host_name(&url)
     };
     let url = split_list(member.value(setting)).find(is_name)?;
     Some(in_settings(

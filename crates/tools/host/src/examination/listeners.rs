@@ -70,7 +70,7 @@ fn bound_address(listener: &MemberUrl<'_>) -> Option<IpAddr> {
     listener.ip().filter(|ip| !ip.is_unspecified())
 }
 
-fn is_host_name(url: &MemberUrl<'_>) -> bool {
+pub(crate) fn is_host_name(url: &MemberUrl<'_>) -> bool {
     url.ip().is_none() && !["", "localhost"].contains(&url.host)
 }
 
@@ -136,12 +136,7 @@ pub(crate) fn advice_to_listen(
     let value = kept.join(",");
     let mut edited = member.clone();
     let source = SettingSource::Flag { file: None };
-    edited
-        .settings
-        .entry(setting.to_owned())
-        .or_insert(Setting { value: String::new(), source })
-        .value
-        .clone_from(&value);
+    edited.settings.insert(setting.to_owned(), Setting { value: value.clone(), source });
     let obstacles =
         edits::invalid(&edited, |name| name == setting).into_iter().map(|fault| fault.fix);
     let advice = [Places::of(member).edits(&[(setting, value)])].into_iter().chain(obstacles);

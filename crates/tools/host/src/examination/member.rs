@@ -246,8 +246,12 @@ fn present_cause(
     faults: &mut Vec<Fault>,
     stops_it: impl Fn(&Fault) -> bool,
 ) -> Fault {
-    let next = faults.iter().position(stops_it).filter(|_| cause.is_past);
-    next.map_or(cause, |at| faults.remove(at))
+    if cause.is_past
+        && let Some(at) = faults.iter().position(stops_it)
+    {
+        return faults.remove(at);
+    }
+    cause
 }
 
 /// The reason in its log, where the host shows no such fault. If we check for it, it has been corrected since.

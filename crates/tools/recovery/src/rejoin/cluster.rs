@@ -224,12 +224,12 @@ pub async fn split_members(
     }
     let observed = Membership::new(access.connect([endpoint]).await?).observe().await;
     let (mut remaining, mut removed, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let is_copy = has_borrowed_data(survey, members);
     for member in members {
         let state = observed.member(member.member_id()).map(|member| &member.state);
         let is_here = survey.setup.is_listed_at(&member.peer_urls);
         // A server with a copy of a member's data publishes its own name for that member.
-        let is_owner = has_borrowed_data(survey, members)
-            && survey.facts().is_some_and(|facts| facts.is_own(member));
+        let is_owner = is_copy && survey.facts().is_some_and(|facts| facts.is_own(member));
         let is_replaced = is_here
             || (member.name == own.name && !is_owner)
             || named.iter().any(|name| is_named(member, name));

@@ -42,10 +42,7 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
     let is_cause = |fault: &mut Fault| {
         found.cause.as_ref().is_none_or(|it| it.id == fault.id || it.id == START_TIMEOUT)
     };
-    let closed =
-        || identity::closed_peer_url(cluster, local).filter(|_| found.state != State::Stopped);
-    let at_peers =
-        peers::cause(cluster, local).or_else(closed).filter(|_| may_wait_for_peers(found));
+    let at_peers = cause_at_peer_ports(cluster, local);
     let of_identity = identity::borrowed_data(cluster, local)
         .or_else(|| first_start::fault(cluster, local).filter(|_| is_about_membership(found)));
     if of_identity.is_some() {
@@ -74,6 +71,17 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
         .into_iter()
         .chain(others)
         .collect()
+}
+
+fn cause_at_peer_ports(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    if !may_wait_for_peers(&local.examined) {
+        return None;
+    }
+    let cause = peers::cause(cluster, local);
+    if cause.is_some() || local.examined.state == State::Stopped {
+        return cause;
+    }
+    identity::closed_peer_url(cluster, local)
 }
 
 /// `None` if the member runs, and nothing shows what it waits for.

@@ -169,10 +169,13 @@ fn unfinished_tls(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault
 /// A member publishes its name and its client URLs once at each start. So does a server with a copy of its data.
 fn overwritten(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let table = &local.examined.identity;
-    let listed = table.listed.as_ref().filter(|listed| listed.name != table.settings.name)?;
+    let listed = table.listed.as_ref()?;
+    if listed.name.is_empty() || listed.name == table.settings.name {
+        return None;
+    }
     let has_same_name =
         |other: &&MemberSnapshot| other.name == listed.name && Some(other.id) != local.id;
-    cluster.members.iter().find(has_same_name).filter(|_| !listed.name.is_empty())?;
+    cluster.members.iter().find(has_same_name)?;
     let fault = Fault::new("overwritten", "the cluster lists it with another member's name")
         .evidence(format!("It is listed as {} at {}", printable(listed.name.as_bytes()), list(&listed.client_urls)))
         .fix("A server with a copy of its data has done that. Once that server is stopped or has rejoined, restart this member.");
@@ -226,7 +229,7 @@ fn may_open(cluster: &ClusterSnapshot, local: &HostMember, url: &str) -> bool {
     cluster.members.iter().any(is_as_open)
 }
 
-/// etcd's default, which surprises whoever connects from another host.
+/// By default, etcd listens only on loopback, so clients on other hosts cannot connect.
 fn only_local_clients(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let found = &local.examined;
     let listeners = &found.identity.client_listeners;
