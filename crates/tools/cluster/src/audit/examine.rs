@@ -17,9 +17,21 @@ const HOST_TIME: Duration = Duration::from_secs(12);
 const BUSY_HOST_TIME: Duration = Duration::from_secs(20);
 
 impl Auditor {
-    /// Waits until the snapshot holds the data that every rule needs, as far as the cluster provides it. The time
-    /// limit restarts if the members had to be searched for.
+    /// Waits until the snapshot holds the data that every rule needs, as far as the cluster and this host provide it.
     pub async fn examine(&self) -> Arc<ClusterSnapshot> {
+        self.with_host(self.observe().await).await
+    }
+
+    /// Like [`Auditor::examine`], but takes up to twice as long if the links are still being
+    /// observed. Observation starts late behind a load balancer, or if the metrics are slow.
+    pub async fn examine_with_links(&self) -> Arc<ClusterSnapshot> {
+        let cluster = self.observe().await;
+        let cluster = if cluster.awaits_proof_of_links() { self.observe().await } else { cluster };
+        self.with_host(cluster).await
+    }
+
+    /// The time limit restarts if the members had to be searched for.
+    async fn observe(&self) -> Arc<ClusterSnapshot> {
         let has_leads = |cluster: &ClusterSnapshot| !cluster.audit.ports.leads.is_empty();
         let is_ready = |cluster: &ClusterSnapshot| self.has_data(cluster);
         let (collector, limit) = (self.collector(), self.examine_limit());
@@ -47,12 +59,7 @@ impl Auditor {
         has_data && cluster.has_searched_for_members() && cluster.is_host_examined()
     }
 
-    /// Like [`Auditor::examine`], but takes up to twice as long if the links are still being
-    /// observed. Observation starts late behind a load balancer, or if the metrics are slow. It also waits
-    /// longer for this host.
-    pub async fn examine_with_links(&self) -> Arc<ClusterSnapshot> {
-        let cluster = self.examine().await;
-        let cluster = if cluster.awaits_proof_of_links() { self.examine().await } else { cluster };
+    async fn with_host(&self, cluster: Arc<ClusterSnapshot>) -> Arc<ClusterSnapshot> {
         if has_host(&cluster) {
             return cluster;
         }
@@ -61,7 +68,7 @@ impl Auditor {
         cluster
     }
 
-    /// The time limit of [`Auditor::examine`].
+    /// How long [`Auditor::examine`] waits for the cluster.
     pub(super) fn examine_limit(&self) -> Duration {
         let options = self.collector().options();
         options.interval * 2 + options.timeout + DIAGNOSIS_TIME
