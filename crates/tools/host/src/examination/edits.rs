@@ -185,7 +185,9 @@ fn not_a_number(member: &Installation, name: &str) -> Option<Fault> {
 
 fn not_a_choice(member: &Installation, name: &str, choices: &[&str]) -> Option<Fault> {
     let value = member.value(name);
-    if value.is_empty() || choices.iter().any(|choice| choice.eq_ignore_ascii_case(value)) {
+    // The logging library ignores the case, but etcd itself does not.
+    let value = if name == "log-level" { value.to_ascii_lowercase() } else { value.to_owned() };
+    if value.is_empty() || choices.contains(&value.as_str()) {
         return None;
     }
     let fault = Fault::of(&INVALID_SETTING)
@@ -279,6 +281,7 @@ mod tests {
             ("log-level", "inf", false),
             ("auto-compaction-mode", "revision", true),
             ("auto-compaction-mode", "periodc", false),
+            ("auto-compaction-mode", "Periodic", false),
             (RETENTION, "1000", true),
             (RETENTION, "1h30m", true),
             (RETENTION, "1d", false),
