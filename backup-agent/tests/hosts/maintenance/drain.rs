@@ -8,7 +8,7 @@ use testbed::wait_for;
 
 use super::background::Background;
 use super::servers::V3_6;
-use super::site::{FAILED, REFUSED, Site};
+use super::site::{FAILED, GIB, REFUSED, Site};
 use super::timeline::{Phase, Timeline};
 use super::writer::Writer;
 
@@ -74,8 +74,11 @@ fn nothing_goes_down_while_another_member_is_down() -> Result<()> {
     site.lab.hosts[2].run("systemctl stop etcd")?;
     site.changes_nothing(0, "drain", REFUSED, "node3 does not serve")?;
     site.changes_nothing(0, "restart node2 --yes", REFUSED, "node3 does not serve")?;
-    // This one starts the stopped member first.
-    site.roll(0, "restart").map(drop)
+    // These start the stopped member first.
+    site.roll(0, "restart")?;
+    site.lab.hosts[2].run("systemctl stop etcd")?;
+    site.roll(0, "set quota-backend-bytes=3GiB")?;
+    site.check_quota(3 * GIB)
 }
 
 #[test]

@@ -10,9 +10,9 @@ use serde_json::Value;
 use testbed::hosts::Layout;
 use testbed::wait_for;
 
-use super::background::Background;
+use super::background::{Background, Ended};
 use super::servers::{Server, V3_5, V3_6, V3_7};
-use super::site::{DEFAULT_QUOTA, FAILED, GIB, QUOTA, REFUSED, Site};
+use super::site::{DEFAULT_QUOTA, FAILED, GIB, QUOTA, REFUSED, Site, has_words};
 use super::timeline::Phase::{Converting, Done, Held, Started, Starting, Stopping, Waiting};
 use super::timeline::{Phase, STATE_DIR, Timeline, is_held};
 use super::writer::Writer;
@@ -272,7 +272,7 @@ impl History {
         }
         let host = (host + trial.to_finisher) % N_HOSTS;
         if trial.is_undone {
-            let code = self.watch(host, &format!("{command} --undo --yes"))?;
+            let code = self.watch(host, &format!("{command} --undo --yes"))?.code;
             if code == Some(0) {
                 return Ok(true);
             }
@@ -280,13 +280,19 @@ impl History {
             let target = self.job.target(self.state);
             self.site.check_server(target.server).context("before the point of no return")?;
         }
-        let code = self.watch(host, &format!("{command} --yes"))?;
-        ensure!(code == Some(0), "resumption: exit code {code:?}");
+        let before = self.site.processes()?;
+        let ended = self.watch(host, &format!("{command} --yes"))?;
+        ensure!(ended.code == Some(0), "resumption: exit code {:?}", ended.code);
+        if !self.job.is_rolling() && !before.is_empty() {
+            let after = self.site.processes()?;
+            let has_stopped = before.iter().any(|process| !after.contains(process));
+            assert_eq!(has_words(&ended.printed, "will stop together"), has_stopped);
+        }
         Ok(false)
     }
 
-    /// Runs a command without a fault, and returns its exit code.
-    fn watch(&self, host: usize, line: &str) -> Result<Option<i32>> {
+    /// Runs a command without a fault.
+    fn watch(&self, host: usize, line: &str) -> Result<Ended> {
         let lab = &self.site.lab;
         let mut timeline = Timeline::begin(lab)?;
         let ended = timeline.follow(lab, Background::start(&lab.hosts[host], line)?)?;
@@ -294,7 +300,7 @@ impl History {
             timeline.check_turns()?;
             ensure!(timeline.fewest_running() + 1 >= N_HOSTS, "two members were down");
         }
-        Ok(ended.code)
+        Ok(ended)
     }
 
     /// The command that `doctor` prints on a host whose member is held.

@@ -1,4 +1,4 @@
-//! `restart`, `set`, `--remove` and `--undo` on each way in which users run their members.
+//! `restart`, `set`, `--remove`, `--undo` and `drain` on each way in which users run their members.
 
 use anyhow::{Result, ensure};
 use testbed::hosts::Layout;
@@ -48,6 +48,12 @@ fn check(site: &Site) -> Result<String> {
         assert_eq!(site.definitions()?, original);
     }
     assert_eq!(site.wait_until_healthy()?.ids, ids);
+    if site.lab.hosts.len() == 3 {
+        site.make_leader(0)?;
+        site.changes_nothing(0, "drain", 0, "may go down")?;
+        assert_ne!(site.wait_until_healthy()?.leader, 0);
+        site.succeeds(0, "drain --undo")?;
+    }
     writer.check(site)?;
     Ok(printed)
 }

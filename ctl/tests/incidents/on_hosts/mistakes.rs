@@ -193,9 +193,7 @@ fn no_founder_listens_at_its_peer_url() {
 }
 
 /// <https://github.com/etcd-io/etcd/issues/10128>
-#[test]
-#[ignore = "long"]
-fn peer_tls_that_was_turned_on_everywhere_at_once_ends_up_on() {
+fn turn_peer_tls_on_everywhere_at_once() -> Hosts {
     let mut site = found_with("", 0);
     site.on_all(&format!(
         "sed -i -E '/PEER_URLS|INITIAL_CLUSTER/s/https/http/g' /etc/default/etcd\n{START}"
@@ -203,28 +201,67 @@ fn peer_tls_that_was_turned_on_everywhere_at_once_ends_up_on() {
     site.keys = site.lab.write_keys(0, 3).unwrap();
     site.on_all("systemctl kill -s KILL etcd; systemctl stop etcd; sed -i s/http:/https:/g /etc/default/etcd");
     site.on_all(START);
-    let follow = |site: &mut Hosts, at: usize, report: &str| {
-        let host = site.lab.hosts[at].name.clone();
-        assert!(obey(site, &host, report));
+    site
+}
+
+/// Registers the peer URL, or edits and restarts the member. Returns whether the report advises either.
+fn follow_tls_advice(site: &mut Hosts, at: usize, report: &str) -> bool {
+    if let Some((_, rest)) = report.split_once("register it: ") {
+        site.on(at, rest.split_inclusive("--guarded").next().unwrap());
+        return true;
+    }
+    let host = site.lab.hosts[at].name.clone();
+    let is_edited = obey(site, &host, report);
+    if is_edited {
         site.on(at, "systemctl restart --no-block etcd; sleep 5");
-    };
+    }
+    is_edited
+}
+
+fn assert_peer_tls_is_on(site: &Hosts) {
+    let members = site.lab.etcdctl(0, &["member", "list"]).unwrap();
+    assert!(!members.contains("http://"), "{members}");
+    for at in 0..3 {
+        assert_eq!(site.lab.missing_keys(at, &site.keys).unwrap(), [""; 0]);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn peer_tls_that_was_turned_on_everywhere_at_once_ends_up_on() {
+    let mut site = turn_peer_tls_on_everywhere_at_once();
     // One member that can be dialled is enough for a quorum to form, sooner or later, and the advice then changes.
     let reports = [0, 1].map(|at| site.assert_shows(at, &["has to be unencrypted once more"]));
-    follow(&mut site, 0, &reports[0]);
-    follow(&mut site, 1, &reports[1]);
+    assert!(follow_tls_advice(&mut site, 0, &reports[0]));
+    assert!(follow_tls_advice(&mut site, 1, &reports[1]));
     site.keys.extend(site.lab.write_keys(0, 1).unwrap());
     for at in [2, 1, 0] {
         if at < 2 {
             let report = site.assert_shows(at, &["its peer traffic is not encrypted"]);
-            follow(&mut site, at, &report);
+            assert!(follow_tls_advice(&mut site, at, &report));
         }
-        let report = site.assert_shows(at, &["now uses TLS"]);
-        let (_, rest) = report.split_once("register it: ").unwrap();
-        site.on(at, rest.split_inclusive("--guarded").next().unwrap());
+        let report = site.assert_shows(at, &["now uses TLS", "register it: "]);
+        assert!(follow_tls_advice(&mut site, at, &report));
     }
-    let members = site.lab.etcdctl(0, &["member", "list"]).unwrap();
-    assert!(!members.contains("http://"), "{members}");
-    assert_eq!(site.lab.missing_keys(2, &site.keys).unwrap(), [""; 0]);
+    assert_peer_tls_is_on(&site);
+}
+
+#[test]
+#[ignore = "long"]
+fn peer_tls_ends_up_on_if_the_first_repair_lets_a_quorum_form() {
+    let mut site = turn_peer_tls_on_everywhere_at_once();
+    let report = site.assert_shows(0, &["has to be unencrypted once more"]);
+    assert!(follow_tls_advice(&mut site, 0, &report));
+    site.keys.extend(site.lab.write_keys(0, 1).unwrap());
+    for at in [1, 2, 0] {
+        for _ in 0..ROUNDS_MAX {
+            let report = site.assert_shows(at, &[]);
+            if !follow_tls_advice(&mut site, at, &report) {
+                break;
+            }
+        }
+    }
+    assert_peer_tls_is_on(&site);
 }
 
 /// The third member has yet to start, so no cluster has formed.
