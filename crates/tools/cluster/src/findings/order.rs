@@ -121,7 +121,11 @@ impl Finding {
             (Rule::Alarm, _) => {
                 self.topic == Some(Topic::FullDatabase) && other.topic == self.topic
             }
-            (_, Role::MemberOut) if self.causal_depth() == Some(Depth::OnHost) => is_same_member,
+            (_, Role::MemberOut) if self.causal_depth() == Some(Depth::OnHost) => {
+                // A broken link names the member that is dialled first, and then those that dial it.
+                let is_dialled = other.members.first().is_some_and(|id| self.members.contains(id));
+                is_same_member || (is_dialled && self.topic == Some(Topic::WrongAddress))
+            }
             (_, Role::HostFault) => {
                 self.role() == Role::Certificate
                     && is_its_cause

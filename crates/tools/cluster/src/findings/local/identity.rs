@@ -16,7 +16,7 @@ use super::fix::{about, lesser};
 use crate::findings::quorum::public_endpoint;
 use crate::findings::recovery::if_gone_for_good;
 use crate::findings::step::{self, has_peers};
-use crate::findings::{Finding, Nature, Remedy, Severity};
+use crate::findings::{Finding, Nature, Remedy, Severity, Topic};
 use crate::plan::{Etcdctl, Operation};
 
 pub(super) const BORROWED_DATA: &str = "borrowed-data";
@@ -123,7 +123,7 @@ fn unregistered(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding
             "register it",
             Operation::UpdatePeerUrls { member: listed.id, peer_urls },
         ));
-    Some(Finding { nature: Nature::Cause, ..finding })
+    Some(Finding { nature: Nature::Cause, topic: Some(Topic::WrongAddress), ..finding })
 }
 
 fn has_tls(urls: &[String]) -> bool {

@@ -52,6 +52,22 @@ fn beside_a_quorum_tls_is_never_turned_off() {
     }
 }
 
+#[test]
+fn an_old_peer_url_explains_the_links_to_its_member_and_no_others() {
+    for (link, is_explained) in [([1, 0], true), ([0, 1], false)] {
+        let mut cluster = samples::healthy();
+        samples::cut_direction(&mut cluster, link, std::time::Duration::from_secs(60));
+        let cluster = with_n1(cluster, |local| {
+            local.has_moved = true;
+            local.examined.peer_urls = vec![SECURE.into()];
+            local.examined.identity = turning_tls_on(Socket::Own);
+        });
+        let findings = evaluate(&cluster, &Thresholds::default()).findings;
+        let broken = findings.iter().find(|it| it.title.contains("cannot connect")).unwrap();
+        assert_eq!(broken.explained_by.is_some(), is_explained, "{findings:#?}");
+    }
+}
+
 fn of_this_host(cluster: &ClusterSnapshot) -> Option<Finding> {
     let findings = evaluate(cluster, &Thresholds::default()).findings;
     findings.into_iter().find(|it| it.rule == Rule::LocalMember)
