@@ -32,7 +32,7 @@ pub struct Job<'a> {
     pub is_long: bool,
     /// Whether `cargo test --workspace` runs its tests too.
     pub is_in_cargo_test: bool,
-    /// Whether it would starve other tests of CPU time.
+    /// Whether it would starve other tests of CPU time, or fail if they starved it.
     pub runs_alone: bool,
 }
 

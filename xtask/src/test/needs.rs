@@ -160,10 +160,12 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ),
 ];
 
-/// Prefixes of the IDs of tests that use all CPUs or measure time. A Kubernetes node also has a high CPU weight.
+/// Prefixes of the IDs of tests that use all CPUs or depend on time. A Kubernetes node also has a high CPU weight.
 const RUN_ALONE: &[&str] = &[
     "backup-agent/hosts maintenance::journey::benchmark",
     "backup-agent/it recover_edge_cases::a_large_database",
+    // These fail on any warning, and a member that other tests starve is really slow.
+    "ctl/incidents healthy::",
     "ctl/own doctor::benchmark_",
     "kubectl-plugin/cluster_in_pods",
     "server/clients java",
