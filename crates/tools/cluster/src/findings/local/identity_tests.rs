@@ -54,9 +54,11 @@ fn beside_a_quorum_tls_is_never_turned_off() {
 
 #[test]
 fn an_old_peer_url_explains_the_links_to_its_member_and_no_others() {
-    for (link, is_explained) in [([1, 0], true), ([0, 1], false)] {
+    for (to, is_explained) in [(0, true), (1, false)] {
         let mut cluster = samples::healthy();
-        samples::cut_direction(&mut cluster, link, std::time::Duration::from_secs(60));
+        for from in (0..3).filter(|from| *from != to) {
+            samples::cut_direction(&mut cluster, [from, to], std::time::Duration::from_secs(60));
+        }
         let cluster = with_n1(cluster, |local| {
             local.has_moved = true;
             local.examined.peer_urls = vec![SECURE.into()];
