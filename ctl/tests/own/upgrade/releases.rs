@@ -47,7 +47,8 @@ fn members_that_are_down_or_elsewhere_prevent_an_all_clear() {
     member.restart();
     let text = site.text("3.6", 0);
     assert!(text.starts_with("READY  m1 can be"), "{text}");
-    assert_contains(&text, "Next: Run this check as root on m2, m3.");
+    assert_contains(&text, "Not checked: the flags and data of m2, m3,");
+    assert_contains(&text, "Next: Run `sudo quorate upgrade PROGRAM");
 
     site.members[2].stop();
     site.check_until("3.6", |report| !report.rules().is_empty()).expect(2, &["health"]);
