@@ -122,7 +122,7 @@ impl Finding {
                 self.topic == Some(Topic::FullDatabase) && other.topic == self.topic
             }
             (_, Role::MemberOut) if self.causal_depth() == Some(Depth::OnHost) => {
-                // A broken link names the member that is dialled first, and then those that dial it.
+                // The first member of a broken link is the one that the others cannot dial.
                 let is_dialled = other.members.first().is_some_and(|id| self.members.contains(id));
                 is_same_member || (is_dialled && self.topic == Some(Topic::WrongAddress))
             }
