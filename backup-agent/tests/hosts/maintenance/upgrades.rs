@@ -92,6 +92,17 @@ fn a_binary_that_does_not_start_costs_one_restart() -> Result<()> {
     writer.check(&site).map(drop)
 }
 
+#[test]
+#[ignore = "long"]
+fn a_value_that_only_quorate_accepts_prevents_a_move_to_etcd() -> Result<()> {
+    let site = Site::start(Layout::CfsslUnit, Server::Quorate, 3)?;
+    site.roll(0, "set auto-compaction-mode=Periodic")?;
+    let upgrade = upgrade_to(&site, V3_7)?;
+    site.changes_nothing(0, &upgrade, REFUSED, "--auto-compaction-mode has an unknown value")?;
+    site.roll(0, "set auto-compaction-mode=periodic")?;
+    site.changes_nothing(0, &format!("{upgrade} --dry-run"), 0, "etcd 3.7.4")
+}
+
 /// The new server starts nowhere, then on all hosts but one, where it can acknowledge writes, and then everywhere.
 fn check_failed_moves(from: Server, to: Server) -> Result<()> {
     let site = Site::start(Layout::CfsslUnit, from, 3)?;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::installation::{
-    Installation, NextStart, SettingSource, host_root, is_same_file, null_separated,
+    Installation, NextStart, Server, SettingSource, host_root, is_same_file, null_separated,
 };
 use quorate_advice::text::printable;
 use quorate_input::{parse_duration, parse_int, split_list};
@@ -29,9 +29,10 @@ const INTEGERS: [&str; 8] = [
 ];
 /// The server checks these only after it has parsed its flags.
 const CHOICES: [(&str, &[&str]); 2] = [
-    ("auto-compaction-mode", &["periodic", "revision"]),
+    (COMPACTION_MODE, &["periodic", "revision"]),
     ("log-level", &["debug", "info", "warn", "warning", "error", "dpanic", "panic", "fatal"]),
 ];
+const COMPACTION_MODE: &str = "auto-compaction-mode";
 const RETENTION: &str = "auto-compaction-retention";
 /// Each listener, with the setting that advertises it and the prefix of its TLS settings.
 const LISTENERS: [(&str, &str, &str); 2] = [
@@ -49,11 +50,15 @@ pub(crate) fn rejected(running: &Installation, next: &NextStart) -> Vec<Fault> {
     let member = &next.member;
     let mut faults = Vec::from_iter(unknown_flag(running, next));
     faults.extend(conflict(running, next));
-    faults.extend(invalid(member, |name| running.value(name) != member.value(name)));
+    let is_untried = |name: &str| {
+        running.value(name) != member.value(name)
+            || (name == COMPACTION_MODE && running.server != member.server)
+    };
+    faults.extend(invalid(member, is_untried));
     faults
 }
 
-/// The values that every release rejects, among the settings that no start has accepted yet.
+/// The values that every release of its server rejects, among the settings that no start has accepted yet.
 pub(crate) fn invalid(member: &Installation, is_edited: impl Fn(&str) -> bool) -> Vec<Fault> {
     let has_new_listener = listeners::all(member).any(|(setting, _)| is_edited(setting));
     let mut faults = Vec::from_iter(listeners::overlap(member).filter(|_| has_new_listener));
@@ -185,8 +190,9 @@ fn not_a_number(member: &Installation, name: &str) -> Option<Fault> {
 
 fn not_a_choice(member: &Installation, name: &str, choices: &[&str]) -> Option<Fault> {
     let value = member.value(name);
-    // The logging library ignores the case, but etcd itself does not.
-    let value = if name == "log-level" { value.to_ascii_lowercase() } else { value.to_owned() };
+    // Quorate and etcd's logging library ignore the case, but etcd itself does not.
+    let is_exact = name == COMPACTION_MODE && member.server == Server::Etcd;
+    let value = if is_exact { value.to_owned() } else { value.to_ascii_lowercase() };
     if value.is_empty() || choices.contains(&value.as_str()) {
         return None;
     }
@@ -288,6 +294,23 @@ mod tests {
         ] {
             let faults = invalid(&member(&[(name, value)]), |edited| edited == name);
             assert_eq!(faults.is_empty(), is_valid, "{name}={value}");
+        }
+    }
+
+    #[test]
+    fn only_etcd_rejects_a_compaction_mode_in_capitals() {
+        let with = |server, mode| Installation { server, ..member(&[(COMPACTION_MODE, mode)]) };
+        for (running, next, is_valid) in [
+            (with(Server::Etcd, "periodic"), with(Server::Etcd, "Periodic"), false),
+            (with(Server::Quorate, "periodic"), with(Server::Quorate, "Periodic"), true),
+            (with(Server::Quorate, "periodic"), with(Server::Quorate, "Periodc"), false),
+            (with(Server::Quorate, "Periodic"), with(Server::Etcd, "Periodic"), false),
+            (with(Server::Quorate, "periodic"), with(Server::Etcd, "periodic"), true),
+        ] {
+            let case = format!("{:?} to {:?}", running.server, next.server);
+            let next =
+                NextStart { member: next, program: None, flags: Vec::new(), conflicts: Vec::new() };
+            assert_eq!(rejected(&running, &next).is_empty(), is_valid, "{case}");
         }
     }
 

@@ -4,10 +4,16 @@ use crate::examination::certificates::Checker;
 use crate::examination::fault::{Fault, Weight};
 use crate::examination::reasons::UNKNOWN_FLAG;
 use crate::examination::{boot, erasure, outlook};
-use crate::installation::{Host, Installation, NextStart, Setting, SettingSource, next_start};
+use crate::installation::{
+    Host, Installation, NextStart, Server, Setting, SettingSource, next_start,
+};
 
-/// `changes` has the new values by flag name. `None` removes a setting.
-pub fn restart_obstacles(running: &Installation, changes: &[(&str, Option<&str>)]) -> Vec<Fault> {
+/// `changes` has the new values by flag name. `None` removes a setting. `new_server` replaces the member's binary.
+pub fn restart_obstacles(
+    running: &Installation,
+    changes: &[(&str, Option<&str>)],
+    new_server: Option<Server>,
+) -> Vec<Fault> {
     let mut next = match next_start(running) {
         Ok(Some(next)) => next,
         Ok(None) => NextStart {
@@ -18,6 +24,7 @@ pub fn restart_obstacles(running: &Installation, changes: &[(&str, Option<&str>)
         },
         Err(problem) => return vec![outlook::unreadable(&problem).at_next_start()],
     };
+    next.member.server = new_server.unwrap_or(next.member.server);
     for (name, value) in changes {
         let old = next.member.settings.remove(*name);
         let Some(value) = value else {
@@ -41,7 +48,7 @@ pub fn restart_obstacles(running: &Installation, changes: &[(&str, Option<&str>)
 
 /// What would keep it from coming back with its data after a reboot of its host.
 pub fn reboot_obstacles(running: &Installation) -> Vec<Fault> {
-    let mut faults = restart_obstacles(running, &[]);
+    let mut faults = restart_obstacles(running, &[], None);
     faults.extend(boot::unmounted_disk(running));
     faults.extend(boot::stays_down(running).filter(|fault| fault.weight != Weight::Note));
     faults

@@ -65,7 +65,7 @@ pub(super) fn preview(member: &Installation, wanted: &Wanted) -> Result<Preview>
     check_files(&edits, &wanted.neighbours)?;
     let pending = pending(&setup, next.as_ref())?;
     check_pending(member, &pending, &changes)?;
-    check_next_start(member, &pending.settings, &changes, wanted.is_alone)?;
+    check_next_start(member, &pending.settings, &changes, wanted)?;
     if let Some(server) = wanted.new_server {
         check_binary(member, binary.as_ref(), server, &wanted.neighbours)?;
     }
@@ -231,17 +231,20 @@ fn check_next_start(
     member: &Installation,
     pending: &[Change],
     changes: &[Change],
-    is_alone: bool,
+    wanted: &Wanted,
 ) -> Result<()> {
     let obstacles = |changes: &[Change]| {
         let all = pending.iter().chain(changes);
         restart_obstacles(
             member,
             &Vec::from_iter(all.map(|it| (it.name.as_str(), it.value.as_deref()))),
+            wanted.new_server,
         )
     };
     let mut faults = obstacles(changes).into_iter();
-    let Some(fault) = faults.find(|fault| !(fault.needs_peers && is_alone)) else { return Ok(()) };
+    let Some(fault) = faults.find(|fault| !(fault.needs_peers && wanted.is_alone)) else {
+        return Ok(());
+    };
     let hint = if obstacles(&[]).contains(&fault) {
         Hint::template(&fault.fix).then(" Then run this command again.")
     } else {
