@@ -1,7 +1,7 @@
 # A three-member cluster on localhost ports 12379, 22379 and 32379:
 # docker compose -f packaging/container/compose.three.yaml up
 x-member: &member
-  image: quorate:0.4.0
+  image: quorate:0.5.0
   restart: on-failure
   read_only: true
   cap_drop: [ALL]

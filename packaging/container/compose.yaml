@@ -1,7 +1,7 @@
 # A single-node cluster on localhost:2379: docker compose -f packaging/container/compose.yaml up
 services:
   etcd:
-    image: quorate:0.4.0
+    image: quorate:0.5.0
     restart: on-failure
     environment:
       ETCD_NAME: m1

@@ -28,7 +28,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: agent
-          image: quorate-tools:0.4.0
+          image: quorate-tools:0.5.0
           imagePullPolicy: IfNotPresent
           command: [quorate-backup-agent, run]
           envFrom:
