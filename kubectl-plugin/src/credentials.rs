@@ -1,4 +1,7 @@
 //! Finds the CA, a client certificate and the root password, and keeps them in memory.
+//!
+//! They never reach the disk or a command line. The members' certificates are verified against their
+//! advertised names, except with `--auto-tls`.
 
 use quorate_context::{Error, Result};
 use quorate_net::{Role, TrustedCas, certificates, check_certificate};

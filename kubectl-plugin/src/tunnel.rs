@@ -2,6 +2,8 @@
 //!
 //! kubectl accepts every connection, and exits as soon as one of them fails in the pod. So each
 //! port has its own process, and a member counts as down only on evidence from its pod.
+//!
+//! A tunnel reaches only ports that listen on `0.0.0.0` or loopback, which kubeadm's peer port does not.
 
 use std::net::Ipv4Addr;
 use std::process::Stdio;

@@ -1,5 +1,6 @@
 # Backs up a kubeadm cluster's etcd from every control plane node. The agents elect one that takes the backups.
-# `kubectl quorate backup setup` completes and applies this manifest. To apply it yourself, see docs/kubeadm.md.
+# `kubectl quorate backup setup` completes and applies this manifest. To apply it yourself, see docs/kubernetes.md.
+# Drills then use quorate-server, because this file does not know your etcd's image.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -84,7 +85,8 @@ spec:
             - {name: secrets, mountPath: /etc/quorate, readOnly: true}
             - {name: spool, mountPath: /tmp}
       volumes:
-        # Single files, because their directory also holds the CA's private key.
+        # Single files, because their directory also holds the CA's private key. The pod sees what
+        # `kubeadm certs renew` writes. If another tool replaces the files by renaming, restart the pod.
         - name: etcd-ca
           hostPath: {path: /etc/kubernetes/pki/etcd/ca.crt, type: File}
         - name: etcd-cert

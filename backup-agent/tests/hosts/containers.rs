@@ -1,4 +1,4 @@
-//! Runs the container images under a real kubelet with the commands of `docs/kubeadm.md`.
+//! Runs the container images under a real kubelet with the commands of `docs/kubernetes.md`.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use testbed::{
     Version, docs, provide_artifacts, reference, repository, shell_blocks, thorough, wait_for,
 };
 
-const GUIDE: &str = "docs/kubeadm.md";
+const GUIDE: &str = "docs/kubernetes.md";
 const KUBEADM_IMAGE: &str =
     concat!("docker.io/library/quorate-kubeadm:", env!("CARGO_PKG_VERSION"));
 const TOOLS_IMAGE: &str = concat!("quorate-tools:", env!("CARGO_PKG_VERSION"));

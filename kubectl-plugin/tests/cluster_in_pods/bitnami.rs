@@ -1,4 +1,5 @@
-//! Follows `docs/helm-bitnami.md`, from a release that imitates Bitnami's chart, and `doctor`'s advice for such a release.
+//! Follows "Move off Bitnami's chart" in `docs/helm.md`, from a release that imitates that chart, and
+//! `doctor`'s advice for such a release.
 
 use std::fs;
 
@@ -113,10 +114,11 @@ fn move_in_place(mut release: Release<'_>, case: &Case) -> Result<()> {
     trial.finish()
 }
 
-/// The page's code blocks, for a release named `db`.
+/// The section's code blocks, for a release named `db`.
 fn code_blocks() -> Result<Vec<String>> {
-    let page = docs::read("docs/helm-bitnami.md");
-    let page = page.replace("old-etcd", "db");
+    let page = docs::read("docs/helm.md");
+    let section = page.split("\n## ").find(|text| text.starts_with("Move off Bitnami's chart\n"));
+    let page = section.context("the page has no such section")?.replace("old-etcd", "db");
     let packaged = concat!("./quorate-", env!("CARGO_PKG_VERSION"), ".tgz");
     ensure!(page.contains(packaged), "the page does not name {packaged}");
     let page = page.replace(packaged, &chart().display().to_string());
