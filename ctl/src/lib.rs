@@ -9,6 +9,22 @@
 //! - `go`, `input`, `log` and `failure` provide Go's text formats, and etcdctl's input, log lines and exit codes.
 //!
 //! Results go to stdout. Errors go to stderr as `Error: …`, with etcdctl's exit codes.
+//!
+//! `docs/ctl.md` lists the differences from etcd's tools that can affect a script. These are intentional too. `ctl`:
+//!
+//! - has its own help and completion, does not log retries, and shows progress only on a terminal.
+//! - hides secrets in `--debug`, and the values of unknown variables.
+//! - compares leases in a transaction and rejects unknown operators, where `etcdctl` crashes.
+//! - times out in `lease list`, `lease timetolive`, `lease keep-alive --once` and `user list`, when `snapshot save`
+//!   cannot connect, and on a locked database.
+//! - sends one request for a sorted or filtered `get --stream`, which servers cannot stream.
+//! - reports where a file is damaged, never modifies a snapshot that it reads, and cleans up after a failed restore.
+//! - restores with the new voters in `meta/confState`.
+//! - accepts an `http://` or `https://` endpoint without a port, and a path or an unescaped IPv6 zone in an endpoint
+//!   without a scheme.
+//! - never uses TLS with `unix://`. `etcdctl` does if it has certificates, and expects the socket's file name in the
+//!   server's.
+//! - uses `--discovery-srv` for `endpoint` and `defrag`.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 

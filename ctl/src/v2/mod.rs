@@ -7,6 +7,9 @@
 //!
 //! It shares terminal I/O, the password prompt, DNS and Go's formats with the v3 commands, but has
 //! separate errors and exit codes.
+//!
+//! Unlike the original, it accepts flags anywhere before `--`, `exec-watch` without options, and
+//! endpoints without `http://`. It grants two roles for `--roles a,b`, and tries endpoints in order.
 
 mod arguments;
 mod client;

@@ -1,4 +1,6 @@
 //! The log of a member on this host. It follows new lines, and holds still while the operator scrolls or searches.
+//!
+//! Only a unit's journal reaches back beyond the member's last start.
 
 use std::path::PathBuf;
 use std::sync::Arc;

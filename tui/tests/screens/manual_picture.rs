@@ -1,4 +1,4 @@
-//! Generates the pictures of the dashboard in the manual and the README, by replaying a recording through the dashboard.
+//! Generates the pictures of the dashboard in the manual, by replaying a recording through the dashboard.
 //!
 //! `examples/record_incident.rs` makes `manual_recording.gz`.
 
@@ -29,7 +29,7 @@ fn the_picture_shows_the_real_dashboard() {
 }
 
 #[test]
-fn the_readmes_picture_shows_a_healthy_cluster() {
+fn the_first_picture_shows_a_healthy_cluster() {
     let title = "The Quorate dashboard on a healthy, busy three-member etcd cluster";
     let app = assert_is_current("docs/images/healthy.svg", BEFORE_THE_INCIDENT, title);
     assert!(app.world.report.findings.is_empty(), "choose an earlier moment of the recording");

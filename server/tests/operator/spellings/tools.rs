@@ -1,4 +1,4 @@
-//! The endpoints and paths that `quorate ctl` takes, compared with `etcdctl` and `etcdutl`. `docs/ctl.md` explains
+//! The endpoints and paths that `quorate ctl` takes, compared with `etcdctl` and `etcdutl`. `ctl/src/lib.rs` lists
 //! the differences.
 
 use super::cases::{PATHS, usual_settings};

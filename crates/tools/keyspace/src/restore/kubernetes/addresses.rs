@@ -4,6 +4,9 @@
 //! compare-and-swap (`pkg/registry/core/service/allocator`). A restore does the same. A repair loop frees a bit that no
 //! Service uses, so a reservation needs no undo. Where IPAddress objects have replaced the bitmap of cluster IPs, the
 //! API server creates them as soon as it sees the Service.
+//!
+//! With IPAddress objects, the default since Kubernetes 1.33, a cluster IP therefore cannot be reserved. Another Service
+//! can take it during the restore, and the result reports that.
 
 use std::collections::HashMap;
 use std::fmt;
