@@ -1,13 +1,13 @@
-//! Runs the page on restoring without the agent, with the real `age`, `zstd` and `etcdutl`.
+//! Runs the manual's section on restoring without the agent, with the real `age`, `zstd` and `etcdutl`.
 
 use std::path::Path;
 use std::process::Command;
 
-use testbed::docs;
+use testbed::{docs, shell_blocks};
 
 use crate::support::{Agent, Cluster, get_all, put_many, temp_dir, text, tool};
 
-const PAGE: &str = "docs/restore-standard-tools.md";
+const PAGE: &str = "docs/restore.md";
 const ETCD: &str = "3.7.4";
 
 /// Runs a script in `directory`, without the agent on its path. Returns what it printed.
@@ -24,8 +24,8 @@ fn shell(directory: &Path, script: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_backup_is_restored_by_the_page() {
-    let page = docs::read(PAGE);
-    let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks = shell_blocks(&docs::read(PAGE), "Restore with standard tools");
+    let blocks = blocks.iter().map(|block| block.commands.as_str());
     let [list, choose, unpack, verify, restore] = Vec::from_iter(blocks)[..] else {
         panic!("the page has other steps")
     };

@@ -1,6 +1,9 @@
 //! The checks against split brain. One old member is harmless, because the cluster ID changes. A
 //! majority of them forms the old cluster again, and a lost host may boot at any time.
 //!
+//! If old members return before the first change, the recovery refuses. Until the new member starts, it stops, also for
+//! a minority, which may have newer data. After that, it names the hosts that need `rejoin`, and fails for a majority.
+//!
 //! In the request, `is_fenced` is `--others-are-off`, and `is_later_lost` is
 //! `--without-later-writes`.
 
