@@ -1,4 +1,4 @@
-//! Rule about the paths and addresses that keep Quorate from migrating a member in place. `docs/differences.md` lists them.
+//! Rule about the paths and addresses that keep Quorate from migrating a member in place. `docs/server-reference.md` lists them.
 
 use super::local::Local;
 use super::peer_proxy;

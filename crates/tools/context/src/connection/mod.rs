@@ -4,6 +4,7 @@
 //! 2. Otherwise, the cluster of this host: that of the backup service, the server at the default endpoint, or the installed member.
 //!
 //! Where two of these are shown to be different clusters, and the user may have meant either, the command refuses.
+//! If only one of two sets of variables responds, a command uses its own set (see `sources::Purpose`).
 //!
 //! ```text
 //! flags ─► sources (merge) ─► choice ─► chosen ─► client Config
