@@ -173,7 +173,8 @@ fn a_defragmented_file_at_the_limit_is_not_defragmented_again() {
     assert!(finding.advice.contains("Delete keys or raise the quota"), "{finding:#?}");
     assert!(finding.remedies.iter().all(|remedy| remedy.act.is_none()));
     assert_eq!(offered(&no_space(8_400_000, 7_540_736))[0], "alarm disarm --reclaim --guarded");
-    assert!(no_space(8_400_000, 7_900_000).advice.contains("If this frees too little"));
+    let doubtful = format!("{:?}", no_space(8_400_000, 7_900_000));
+    assert_eq!(doubtful.matches("frees too little").count(), 1, "{doubtful}");
 }
 
 #[test]

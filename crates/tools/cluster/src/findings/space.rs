@@ -182,13 +182,13 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
     let doubt = if is_enough {
         ""
     } else {
-        " If this frees too little, live data fills the quota: delete keys and repeat it, or raise the quota."
+        " If this frees too little, live data fills the quota: delete keys and repeat it."
     };
     let finding = finding.advice(format!(
         "Discard the history, defragment every member, and disarm the alarm. Each member needs free disk space for a \
          copy of its live data. Raising the quota alone does not clear the alarm.{doubt}{learner}"
     ));
-    if is_enough { finding } else { raise_the_quota(snapshot, finding, "that frees too little") }
+    if is_enough { finding } else { raise_the_quota(snapshot, finding, KEYS_ARE_NEEDED) }
 }
 
 /// The alternatives to a recovery that is blocked because voters are down.
