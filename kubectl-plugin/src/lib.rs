@@ -99,7 +99,8 @@ async fn execute(
             "demo" => "",
             "restart" | "set" | "upgrade" | "drain" => {
                 " with sudo on the node of a static pod. For a StatefulSet, make the change with `helm upgrade` or in its \
-                 template, and use `kubectl rollout restart` and `kubectl drain`"
+                 template. Use `kubectl rollout restart` or `kubectl drain` only while `kubectl quorate doctor` finds every \
+                 member healthy"
             }
             _ => " with sudo on the member's node",
         };
