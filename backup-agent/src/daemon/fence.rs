@@ -3,6 +3,16 @@
 //! A mistake here takes production down, so the store's record is not enough. The successor must be alive, and the cluster
 //! must itself show that it has lost a member to the recovery, or was down at the time. Every agent does this, because a
 //! standby may be the only one that returns.
+//!
+//! The alarm is raised only if all of these hold:
+//!
+//! - `recover` has recorded that it replaces this cluster, and has not been undone.
+//! - The successor, or a cluster recovered from it, has a quorum now: it responds, or its agent renews its lease.
+//! - This cluster has lost a member to the recovery, or its majority has restarted since.
+//! - It has reached the revision and the Raft index of its last backup before the recovery.
+//!
+//! The last condition spares a cluster that was created with the old flags, and so has the old ID but a new log. That cluster
+//! is mistaken for the old one if the old one had no backup, or if it passes that position before any agent sees it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

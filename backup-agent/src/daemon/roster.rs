@@ -2,6 +2,9 @@
 //!
 //! Each agent enters its own host, and leaves when it stops. A write that is lost in a race is repeated after the next
 //! read. Nothing but a note in `status` and `doctor` depends on it.
+//!
+//! A host is recognized by the members' peer URLs. No host is named as lacking an agent while any agent has no member's
+//! address, as in the Helm chart, on a separate backup host, or in a container's own network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

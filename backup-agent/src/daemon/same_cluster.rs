@@ -2,6 +2,8 @@
 //!
 //! Both agents keep making linearizable reads, and the active one publishes its last in the lease. In one cluster, a
 //! later read never returns a lower revision. The order of the reads is known from their count, without any clock.
+//!
+//! Two clusters at exactly the same revision can be distinguished only after the next write.
 
 use quorate_backup::format::lease::Position;
 

@@ -2,6 +2,8 @@
 //! Unix sockets in a private directory, and on no port.
 //!
 //! [`LoopbackServer::stop`] sends SIGTERM. Dropping the value, or the death of this process, sends SIGKILL.
+//!
+//! The directory is in the spool, so the file system of `--spool-dir` must support sockets.
 
 use std::fs::File;
 use std::io::ErrorKind;

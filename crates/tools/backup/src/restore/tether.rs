@@ -2,6 +2,8 @@
 //!
 //! Only the child can ask for that, and running code between `fork` and `exec` needs `unsafe`. So the child is first the
 //! agent's own binary, which asks, and then replaces itself with the program.
+//!
+//! The program's own children are not covered, so a wrapper script must start the server with `exec`.
 
 use std::ffi::OsString;
 use std::io;

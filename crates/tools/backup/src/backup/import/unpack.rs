@@ -1,4 +1,6 @@
 //! Streams a snapshot or a bare database, which may be compressed, into a private snapshot file.
+//!
+//! A zip archive must hold one file, stored or deflated, without a password.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Write};
