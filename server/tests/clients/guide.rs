@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/kubernetes.md` verbatim in a shell. Three loopback addresses act as the three hosts.
+//! Sets up a cluster for Kubernetes with the commands of `docs/server.md`. Three loopback addresses act as the three hosts.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,7 +8,7 @@ use std::thread;
 
 use testbed::{Version, docs, programs, reference, shell_blocks};
 
-pub const GUIDE: &str = "docs/kubernetes.md";
+pub const GUIDE: &str = "docs/server.md";
 
 /// A fake systemctl that runs the server with the config file as its environment.
 const SYSTEMCTL: &str = r#"#!/usr/bin/env bash
@@ -31,6 +31,40 @@ case "$*" in
     while kill -0 "$(cat "$MACHINE/pid")" 2> /dev/null; do sleep 0.05; done ;;
 *) echo "no such command: $*"; exit 1 ;;
 esac
+"#;
+
+/// Adapts the first host's settings, which follow up to `END`, to this host and to Kubernetes.
+const WRITE_SETTINGS: &str = r#"
+printf '%s\n' "ETCD_DATA_DIR=$DATA" ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL=5s > "$SETTINGS"
+sed -e "/INITIAL_CLUSTER=/!{s/m1/$NAME/;s/127\.0\.0\.1\|10\.0\.0\.1/$HOST/}" -e "s/10\.0\.0\./${HOST%.*}./g" \
+    -e "s|/etc/quorate|$CERTS|" -e /AUTO_COMPACTION_RETENTION/d >> "$SETTINGS" << 'END'"#;
+
+/// The requests with which kubeadm, the API server and probes check the members.
+const CHECK_HEALTH: &str = r#"
+cd "$CERTS"
+for host in $HOSTS; do
+    curl -fsS --cacert ca.crt --cert apiserver-etcd-client.crt --key apiserver-etcd-client.key https://$host:2379/version
+    curl -fsS http://$host:2381/livez
+    curl -fsS http://$host:2381/readyz
+done
+export ETCDCTL_ENDPOINTS=$ENDPOINTS ETCDCTL_CACERT=ca.crt
+export ETCDCTL_CERT=apiserver-etcd-client.crt ETCDCTL_KEY=apiserver-etcd-client.key
+quorate ctl endpoint health
+quorate ctl get /registry/health
+"#;
+
+const BACK_UP: &str = r#"
+export QUORATE_BACKUP_ENDPOINTS=$ENDPOINTS QUORATE_BACKUP_STORE=$STORE QUORATE_BACKUP_CACERT=$CERTS/ca.crt
+export QUORATE_BACKUP_CERT=$CERTS/apiserver-etcd-client.crt QUORATE_BACKUP_KEY=$CERTS/apiserver-etcd-client.key
+quorate backup now
+quorate backup check
+"#;
+
+const RESTORE: &str = r#"
+systemctl stop quorate-server
+mv "$DATA" "$DATA.lost"
+quorate backup restore latest --store "$STORE" --data-dir "$DATA" --name "$NAME" --initial-cluster "$CLUSTER"
+systemctl start quorate-server
 "#;
 
 /// The hosts on which the guide is followed.
@@ -88,17 +122,25 @@ impl Hosts {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Runs a section's commands on the first host, or on all hosts concurrently.
-    pub fn follow(&self, heading: &str) {
-        for block in shell_blocks(&docs::read(GUIDE), heading) {
-            let nodes = if block.note == "each" { 1..=3 } else { 1..=1 };
-            thread::scope(|scope| {
-                for n in nodes {
-                    let commands = &block.commands;
-                    scope.spawn(move || self.run(n, commands));
-                }
-            });
-        }
+    fn run_on_each(&self, commands: &str) {
+        thread::scope(|scope| {
+            for n in 1..=3 {
+                scope.spawn(move || self.run(n, commands));
+            }
+        });
+    }
+
+    /// Follows "Three members with TLS", with the changes that the guide lists for Kubernetes.
+    pub fn install(&self) {
+        let blocks = shell_blocks(&docs::read(GUIDE), "Three members with TLS");
+        let [certificates, settings, start, _] = &blocks[..] else { panic!("{blocks:#?}") };
+        // Connections to any loopback address come from 127.0.0.1.
+        let addresses = format!("IP:127.0.0.1,IP:{}", self.hosts[0].strip_suffix('1').unwrap());
+        let certificates = certificates.commands.replace("IP:10.0.0.", &addresses);
+        let certificates = certificates.replace("root", "apiserver-etcd-client");
+        self.run(1, &format!("cd \"$CERTS\"\n{certificates}"));
+        let enable = start.commands.lines().next().unwrap();
+        self.run_on_each(&format!("{WRITE_SETTINGS}\n{}END\n{enable}", settings.commands));
     }
 
     /// Runs etcdctl with the API server's credentials.
@@ -139,15 +181,15 @@ impl Drop for Hosts {
 #[ignore = "long"]
 fn the_guide_works() {
     let nodes = Hosts::new();
-    nodes.follow("Three members");
-    nodes.follow("Check the cluster's health");
+    nodes.install();
+    nodes.run(1, CHECK_HEALTH);
     nodes.etcdctl("put /registry/pods/default/early 1");
-    nodes.follow("Backups");
+    nodes.run(1, BACK_UP);
     let seen = nodes.revision();
     nodes.etcdctl("put /registry/pods/default/late 1");
 
     nodes.lose_all();
-    nodes.follow("When the quorum is lost");
+    nodes.run_on_each(RESTORE);
     let pods = nodes.etcdctl("get /registry/pods/ --prefix --keys-only");
     assert_eq!(pods.trim(), "/registry/pods/default/early");
     assert!(nodes.revision() > seen + 1_000_000, "{}", nodes.revision());

@@ -1,4 +1,4 @@
-//! Tests k3s's datastore library against Quorate, with the flags from `docs/kubernetes.md`.
+//! Tests k3s's datastore library against Quorate, with the flags from `docs/server.md`.
 
 use testbed::{Client, docs};
 
@@ -20,7 +20,7 @@ fn flags(nodes: &Hosts) -> Vec<String> {
 #[ignore = "long"]
 fn k3s_uses_the_cluster() {
     let nodes = Hosts::new();
-    nodes.follow("Three members");
+    nodes.install();
     let output = Client::K3s.command().args(flags(&nodes)).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");

@@ -1,4 +1,4 @@
-//! Runs kubeadm with the configuration from `docs/kubernetes.md`, and checks that it and the API server it configures can
+//! Runs kubeadm with the configuration from `docs/server.md`, and checks that it and the API server it configures can
 //! reach the members.
 
 use std::fs;
@@ -79,7 +79,7 @@ impl<'a> ControlPlane<'a> {
 #[ignore = "long"]
 fn kubeadm_uses_the_cluster() {
     let nodes = Hosts::new();
-    nodes.follow("Three members");
+    nodes.install();
     let plane = ControlPlane::new(&nodes);
     let printed = plane.phase(&["preflight", "-v=1"]);
     let was_checked = printed.contains("validating the external etcd version");

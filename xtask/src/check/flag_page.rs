@@ -57,31 +57,38 @@ pub fn render(flags: &str, old: &str) -> Result<String> {
          - Integers: `1000`, `1_000`, `0x3e8`, `0o1750` or `0b11`. A leading `0` means octal.\n\
          - Booleans: `true`, `True`, `TRUE`, `t`, `T` or `1`, and likewise for false.\n\
          - Durations: `100ms` or `1h30m`. A negative duration counts as 0. In the config file, a number means nanoseconds.\n\n\
-         A **supported** flag has the same effect as in etcd. An **ignored** flag is accepted with a warning.\n\
+         A flag has the same effect as in etcd, unless its description says otherwise. An **ignored** flag is accepted with a warning.\n\
          An unknown flag makes the server exit with code 2.\n",
     );
     let mut group = String::new();
+    let mut retired = Vec::new();
     for line in parse_flags(flags) {
         let FlagLine { group: section, name, default, support, help } = line?;
-        if section != group {
-            group.clone_from(&section);
-            write!(
-                page,
-                "\n## {group}\n\n| Flag | Default | Status | Description |\n|---|---|---|---|\n"
-            )?;
-        }
-        let support = match support.as_str() {
-            "Support::Honoured" => "supported",
-            "Support::Ignored" => "ignored",
+        let mark = match support.as_str() {
+            "Support::Honoured" => "",
+            "Support::Ignored" => "**Ignored.** ",
             other => anyhow::bail!("unknown support level {other}"),
         };
+        if section == "Retired" {
+            retired.push(format!("`--{name}`"));
+            continue;
+        }
+        if section != group {
+            group.clone_from(&section);
+            write!(page, "\n## {group}\n\n| Flag | Default | Description |\n|---|---|---|\n")?;
+        }
         let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
-        writeln!(page, "| `--{name}` | {default} | {support} | {} |", help.replace('|', "\\|"))?;
+        writeln!(page, "| `--{name}` | {default} | {mark}{} |", help.replace('|', "\\|"))?;
     }
-    page.push_str(
-        "\n## Flag names of older releases\n\nAccepted with a warning, also as environment variables and in the config file.\n\n\
-         | Old | Current |\n|---|---|\n",
-    );
+    write!(
+        page,
+        "\n## Flags of older etcd releases\n\n\
+         etcd has removed these flags, and the server ignores them with a warning: {}.\n\n\
+         etcd has renamed the following flags. The server accepts the old names with a warning, also as environment\n\
+         variables and in the config file.\n\n\
+         | Old name in etcd | Current name |\n|---|---|\n",
+        retired.join(", ")
+    )?;
     for line in calls(old, "gate(") {
         let [name, current] = &arguments(line)[..] else { anyhow::bail!("not a gate: {line}") };
         writeln!(page, "| `--{name}` | `--feature-gates={current}=true` |")?;
@@ -135,11 +142,15 @@ mod tests {
     #[test]
     fn the_page_follows_the_tables() {
         let page = render(TABLE, OLD).unwrap();
-        assert!(page.contains("| `--name` | `default` | supported | A, \"b\". |\n"));
+        assert!(page.contains("| `--name` | `default` | A, \"b\". |\n"));
+        let ignored = TABLE.replace("Honoured", "Ignored");
+        assert!(render(&ignored, OLD).unwrap().contains("| **Ignored.** A, "));
+        let retired = render(&ignored.replace("Member", "Retired"), OLD).unwrap();
+        assert!(retired.contains("with a warning: `--name`.\n") && !retired.contains("## Retired"));
         assert!(page.contains("| `--experimental-x` | `--feature-gates=X=true` |\n"));
         assert!(page.contains("| `--experimental-y` | `--y` |\n"));
         assert!(check(TABLE, OLD, &page).is_empty());
-        assert_eq!(check(&TABLE.replace("Honoured", "Ignored"), OLD, &page).len(), 1);
+        assert_eq!(check(&ignored, OLD, &page).len(), 1);
         assert_eq!(check("    flag(\"half\"),\n", OLD, &page).len(), 1);
     }
 }

@@ -1,7 +1,7 @@
 //! The server's Prometheus metrics. Callers hold handles, so hot paths never look up a name.
 //!
 //! Values kept elsewhere, such as sizes, indexes and the leader, are copied in just before each scrape. Names, types, labels and
-//! buckets follow etcd's `metrics.go` files. `docs/metrics.md` lists the metrics that are missing, and why.
+//! buckets follow etcd's `metrics.go` files. `docs/server-reference.md` lists the metrics that are missing, and why.
 
 mod builder;
 mod disk;

@@ -1,4 +1,4 @@
-//! The JSON document of `/quorate/load`. Its fields are a public interface, described in `docs/monitoring.md`.
+//! The JSON document of `/quorate/load`. Its fields are a public interface, described in `docs/server-reference.md`.
 
 use super::flow::{Call, Flow, Text};
 use super::shard::{SLOWEST_MAX, Slowest, Tables};

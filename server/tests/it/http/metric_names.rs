@@ -8,14 +8,15 @@ use testbed::{Cluster, docs};
 /// The metrics that a fresh member must expose: those without labels, and labelled ones that have a value from the start.
 const REFERENCE: &str = include_str!("metric_reference.txt");
 /// Lists the etcd metrics that Quorate lacks, and why.
-const METRICS_DOC: &str = "docs/metrics.md";
+const METRICS_DOC: &str = "docs/server-reference.md";
 
-/// The names in the first table of `docs/metrics.md`. A trailing `*` is a wildcard.
+/// The names in the table of absent metrics in `docs/server-reference.md`. A trailing `*` is a wildcard.
 fn absent() -> Vec<String> {
     let page = docs::read(METRICS_DOC);
     let table = page.split("| absent | why |").nth(1).unwrap();
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
-    rows.map(|row| row.split('`').nth(1).unwrap().to_owned()).collect()
+    let cells = rows.map(|row| row.split('|').nth(1).unwrap());
+    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).map(str::to_owned).collect()
 }
 
 fn is_absent(absent: &[String], name: &str) -> bool {
@@ -52,7 +53,7 @@ fn exercise(cluster: &Cluster) -> Scrape {
     all
 }
 
-/// Three active members expose the same metrics as etcd, except those that `docs/metrics.md` lists as absent.
+/// Three active members expose the same metrics as etcd, except those that `docs/server-reference.md` lists as absent.
 #[test]
 #[ignore = "long"]
 fn names_types_labels_and_buckets_are_etcds() {
@@ -80,7 +81,7 @@ fn names_types_labels_and_buckets_are_etcds() {
         let is_rare = pattern == "etcd_network_server_stream_failures_total";
         if !is_known && !is_rare {
             differences.push(format!(
-                "{pattern} is listed in docs/metrics.md, but etcd does not export it"
+                "{pattern} is listed in docs/server-reference.md, but etcd does not export it"
             ));
         }
     }

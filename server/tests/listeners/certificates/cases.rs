@@ -11,7 +11,7 @@ const V1_NAMED_LIKE_ITS_CA: &str = "ca; SUBJECT=/CN=ca-$id cert leaf ca ''";
 const V1_BELOW_A_V1_INTERMEDIATE: &str = "ca; cert middle ca ''; cert leaf middle ''; trust middle";
 const NEGATIVE_SERIAL: &str = "ca; leaf '' -set_serial -5";
 
-/// `docs/tls.md` lists these.
+/// `docs/adr/0017-certificate-validation.md` lists these.
 pub const INTENDED: &[(&str, Difference)] = &[
     (V1_NAMED_LIKE_ITS_CA, Difference::Rejected("has the same subject as its CA")),
     (V1_BELOW_A_V1_INTERMEDIATE, Difference::Rejected("intermediate CA is X.509 version 1")),

@@ -1,4 +1,6 @@
-//! The spellings of each flag. `like`, `refused` and `accepted` list the differences from etcd that `docs/differences.md` explains.
+//! The spellings of each flag. `like`, `refused` and `accepted` list the differences from etcd, which
+//! `docs/server-reference.md` summarises. Paths lose `.` and `..` without following symlinks. Stray spaces and quotes around a
+//! directory are ignored, unless it exists under the name as written.
 //!
 //! `PORT` is the flag's usual port, `$PWD` the working directory and `$PKI` the certificates' directory. `Lab::reset`
 //! creates the files that the paths refer to.
