@@ -39,14 +39,14 @@ tests:
           - exp_labels: {job: quorate, cluster: prod, severity: critical}
             exp_annotations:
               summary: Restart or replace the failed members of prod. It has no fault tolerance left.
-              runbook: docs/operations.md#change-the-members
+              runbook: docs/alerts.md#members-are-down
       - eval_time: 16m
         alertname: BackupAgentGone
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: Start quorate-backup-agent. Prometheus cannot scrape any agent, so backups may have stopped.
-              runbook: docs/backup.md#run-on-a-schedule
+              runbook: docs/alerts.md#an-agent-needs-attention
 
   - name: members fail one by one, in a job with other programs and another cluster
     interval: 1m

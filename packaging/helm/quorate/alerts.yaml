@@ -52,7 +52,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Run quorate doctor, and start or reconnect the members of {{ or $labels.cluster $labels.job }}. No member that Prometheus reaches has a leader, so writes fail.
-          runbook: docs/troubleshooting.md#quorum-is-lost
+          runbook: docs/alerts.md#the-cluster-is-down
 
       # If the targets themselves disappear, this fires for an hour, because the cluster may have been deleted on purpose.
       - alert: ClusterDown
@@ -63,7 +63,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Run quorate doctor on a host of {{ or $labels.cluster $labels.job }}. Prometheus reaches none of its members, so they are all down or cut off from it.
-          runbook: docs/troubleshooting.md#quorum-is-lost
+          runbook: docs/alerts.md#the-cluster-is-down
 
       - alert: NoLeader
         expr: |
@@ -73,7 +73,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Run quorate doctor, and check the peer connections of {{ $labels.instance }}. It has no leader although other members do, so its clients' requests fail.
-          runbook: docs/troubleshooting.md#clients-get-errors
+          runbook: docs/alerts.md#members-are-down
 
       # The leader's view is used only where no target is down, so that a member is not reported twice.
       - alert: MemberMissing
@@ -84,7 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Start or replace the member {{ or $labels.instance $labels.server_id }} of {{ or $labels.cluster $labels.job }}, which does not respond. If it was removed from the cluster, remove its Prometheus target too.
-          runbook: docs/operations.md#change-the-members
+          runbook: docs/alerts.md#members-are-down
 
       # A voter counts as up for two more minutes, so that the outages of a rolling restart do not add up. A single-node cluster never
       # has fault tolerance, and is excluded. The last line keeps the alert from resolving when the quorum is lost.
@@ -98,7 +98,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Restart or replace the failed members of {{ or $labels.cluster $labels.job }}. It has no fault tolerance left.
-          runbook: docs/operations.md#change-the-members
+          runbook: docs/alerts.md#members-are-down
 
       # Writes that time out, and writes that an alarm rejects, compared with those that commit. An election fails a few.
       - alert: WritesFail
@@ -112,7 +112,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Run quorate doctor. {{ or $labels.cluster $labels.job }} has a leader, but many of its writes time out or are rejected.
-          runbook: docs/troubleshooting.md#clients-get-errors
+          runbook: docs/alerts.md#writes-fail
 
       - alert: QuotaNear
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
@@ -120,7 +120,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Delete unneeded keys, compact and defragment {{ $labels.instance }}, or raise its quota. The database is above 80% of the quota, and writes fail at 100%.
-          runbook: docs/troubleshooting.md#nospace
+          runbook: docs/alerts.md#the-database-is-nearly-full
 
       # Defragmentation needs room for a second copy of the database.
       - alert: DiskNearlyFull
@@ -132,7 +132,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Free up disk space on {{ $labels.instance }}. Less is available than the size of the database, and a member stops when its disk is full.
-          runbook: docs/troubleshooting.md#the-disk-is-full
+          runbook: docs/alerts.md#the-disk-is-nearly-full
 
       # etcd lacks this metric. It includes the CA's expiry, which a renewed certificate would not change.
       - alert: CertificateEnds
@@ -143,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Renew the {{ $labels.door }} certificate of {{ $labels.instance }}, which expires in less than 14 days. No restart is needed.
-          runbook: docs/tls.md#certificate-reload
+          runbook: docs/alerts.md#certificates-expire
 
       # For etcd, the backup agent provides this metric.
       - alert: CaEnds
@@ -152,7 +152,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Rotate the {{ $labels.door }} CA of {{ or $labels.cluster $labels.job }}, which expires in less than 30 days. Every certificate that it has signed ends with it.
-          runbook: docs/tls.md#rotate-a-ca
+          runbook: docs/alerts.md#certificates-expire
 
   - name: quorate-backup
     rules:
@@ -162,14 +162,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Read the log of the backup agent on {{ $labels.instance }}. The newest backup is more than 26 hours old.
-          runbook: docs/backup-reference.md#troubleshooting
+          runbook: docs/alerts.md#backups-fail
 
       - alert: BackupFails
         expr: quorate_backup_failures >= 3
         labels: {severity: warning}
         annotations:
           summary: Read last_error in the status file on {{ $labels.instance }}. The last {{ $value }} backups have failed.
-          runbook: docs/backup-reference.md#troubleshooting
+          runbook: docs/alerts.md#backups-fail
 
       # A standby is healthy only while the active agent is. A key loss has its own alert.
       - alert: BackupsStopped
@@ -178,7 +178,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Read the reason at /health on the backup agents of {{ $labels.cluster }}. Backups have stopped, are incomplete, or fail their restore drill.
-          runbook: docs/backup-reference.md#health
+          runbook: docs/alerts.md#backups-fail
 
       - alert: BackupAgentUnhealthy
         expr: quorate_backup_healthy == 0 and on (cluster) max by (cluster) (quorate_backup_healthy) == 1
@@ -186,7 +186,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Read the reason at /health on {{ $labels.instance }}. Another agent is taking backups, but this one cannot take over if that agent fails.
-          runbook: docs/backup-reference.md#health
+          runbook: docs/alerts.md#backups-fail
 
       - alert: SeveralBackupAgentsActive
         expr: sum by (cluster) (quorate_backup_active) > 1
@@ -194,21 +194,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Check that the backup agents of {{ $labels.cluster }} share a store, and read lease_error in their status files. They are duplicating work.
-          runbook: docs/backup-reference.md#agent-election
+          runbook: docs/alerts.md#an-agent-needs-attention
 
       - alert: ClusterLostKeys
         expr: max by (cluster) (quorate_backup_key_loss) == 1
         labels: {severity: critical}
         annotations:
           summary: Read key_loss in the backup agent's status file, then restore the keys or acknowledge the loss with unpin. {{ $labels.cluster }} has lost most of its keys.
-          runbook: docs/restore.md#respond-to-a-key-loss
+          runbook: docs/alerts.md#the-cluster-has-lost-keys
 
       - alert: NewBackupTimeline
         expr: time() - max by (cluster) (quorate_backup_timeline_changed_timestamp_seconds) < 3600
         labels: {severity: warning}
         annotations:
           summary: Check whether {{ $labels.cluster }} was restored or wiped on purpose. The agent cannot confirm that its data continues the earlier backups.
-          runbook: docs/restore.md#respond-to-a-new-timeline
+          runbook: docs/alerts.md#a-new-timeline-has-started
 
       - alert: BackupNotificationsFail
         expr: quorate_backup_notification_failing == 1
@@ -216,7 +216,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Read last_notification_error in the status file on {{ $labels.instance }}. A notification was not delivered.
-          runbook: docs/backup-reference.md#notifications
+          runbook: docs/alerts.md#an-agent-needs-attention
 
       - alert: BackupAgentGone
         expr: absent(quorate_backup_failures)
@@ -224,7 +224,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Start quorate-backup-agent. Prometheus cannot scrape any agent, so backups may have stopped.
-          runbook: docs/backup.md#run-on-a-schedule
+          runbook: docs/alerts.md#an-agent-needs-attention
 
       # Assumes `--drill-schedule @weekly`. Without drills the metric is absent, so the alert never fires.
       - alert: BackupNotProved
@@ -232,21 +232,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Run quorate backup drill. No restore drill has passed for more than 8 days.
-          runbook: docs/backup.md#verify-backups-and-run-drills
+          runbook: docs/alerts.md#drills-fail
 
       - alert: DrillFails
         expr: quorate_backup_drill_failing == 1
         labels: {severity: warning}
         annotations:
           summary: Read last_drill_error in the status file on {{ $labels.instance }}. The last restore drill failed, so the backup may not be restorable.
-          runbook: docs/backup.md#verify-backups-and-run-drills
+          runbook: docs/alerts.md#drills-fail
 
       - alert: DefragmentationFails
         expr: max by (cluster) (quorate_backup_defrag_failing) == 1
         labels: {severity: warning}
         annotations:
           summary: Run quorate backup status for the reason. The last scheduled defragmentation of {{ $labels.cluster }} failed.
-          runbook: docs/operations.md#defragment-on-a-schedule
+          runbook: docs/alerts.md#defragmentation-fails
 
       - alert: ChangesNotRecorded
         expr: time() - quorate_backup_recorded_timestamp_seconds > 300
@@ -254,7 +254,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Read recording_error in the status file on {{ $labels.instance }}. No changes have been recorded for more than 5 minutes.
-          runbook: docs/backup-reference.md#troubleshooting
+          runbook: docs/alerts.md#backups-fail
 
       - alert: OldBackupsStay
         expr: quorate_backup_prune_failing == 1
@@ -262,11 +262,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Grant the agent on {{ $labels.instance }} permission to delete, or remove its retention rules. Pruning has been failing for 6 hours.
-          runbook: docs/backup.md#set-retention
+          runbook: docs/alerts.md#backups-fail
 
       - alert: MemberCorrupt
         expr: quorate_backup_corrupt_members > 0
         labels: {severity: critical}
         annotations:
           summary: Run quorate doctor to find the member, then repair it. A backup found a member whose data differs from the majority's.
-          runbook: docs/troubleshooting.md#corrupt
+          runbook: docs/alerts.md#a-member-has-different-data

@@ -153,7 +153,7 @@ fn rules(prometheus: &Prometheus) -> Vec<Value> {
     rules
 }
 
-/// Every rule evaluates without an error, and every runbook link has a heading.
+/// Every rule evaluates without an error, and finds its metrics.
 fn check_rules(prometheus: &Prometheus) {
     for rule in rules(prometheus) {
         assert_ne!(rule["health"], "err", "{rule}");
@@ -163,14 +163,29 @@ fn check_rules(prometheus: &Prometheus) {
                 prometheus.wait_for(&selection);
             }
         }
-        if rule["type"] == "recording" {
-            continue;
-        }
-        let runbook = rule["annotations"]["runbook"].as_str().expect("a runbook");
-        let (page, heading) = runbook.split_once('#').expect("a heading");
-        let page = testbed::docs::read(page);
-        let headings = page.lines().filter(|line| line.starts_with('#')).map(anchor);
-        assert!(headings.into_iter().any(|known| known == heading), "{runbook}");
+    }
+}
+
+/// Every alert's runbook is a section of the alerts page that names the alert and has a command.
+#[test]
+fn every_runbook_explains_its_alert() {
+    let page = testbed::docs::read("docs/alerts.md");
+    let file = fs::read_to_string(shipped("alerts.yaml")).expect("the rules");
+    let file: Value = serde_yaml_ng::from_str(&file).expect("YAML");
+    let groups = file["groups"].as_array().expect("groups");
+    let rules = groups.iter().flat_map(|group| group["rules"].as_array().expect("rules"));
+    let alerts = Vec::from_iter(rules.filter(|rule| rule["alert"].is_string()));
+    assert!(alerts.len() > 5, "{file}");
+    for alert in alerts {
+        let name = alert["alert"].as_str().expect("a name");
+        let runbook = alert["annotations"]["runbook"].as_str().expect("a runbook");
+        let section = page.split("\n## ").skip(1).find(|section| {
+            let heading = section.lines().next().expect("a heading");
+            runbook == format!("docs/alerts.md#{}", anchor(heading))
+        });
+        let section = section.unwrap_or_else(|| panic!("{name}: {runbook} is not a section"));
+        assert!(section.contains(&format!("`{name}`")), "{runbook} does not name {name}");
+        assert!(section.contains("Run `") || section.contains("`sudo "), "{runbook}: no command");
     }
 }
 

@@ -1,6 +1,6 @@
 //! The reasons why a member exits or does not join, with the messages of etcd 3.4 to 3.7, Quorate and their supervisors.
 //!
-//! A member's log is matched against these tables, and they generate two tables of `docs/troubleshooting.md`.
+//! A member's log is matched against these tables, and they generate a table of `docs/troubleshooting.md`.
 
 /// One row of a table.
 #[derive(Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub(crate) struct Reason {
     messages: &'static [&'static str],
     /// Completes "the member is down: ".
     pub cause: &'static str,
-    /// Sentences, which may have Markdown links.
+    /// Sentences, which may have one Markdown link into the manual. The troubleshooting page links the cause to it.
     fix: &'static str,
     pub next: Next<&'static str>,
 }
@@ -218,10 +218,10 @@ mod rows {
         &NEWER_DATA,
         &reason("layout", &["exceed 90 % of the quota"],
             "its database would not fit the quota in another layout",
-            "Raise the quota while you [convert the database layout](compatibility.md#convert-the-database-layout).", Edit("quota-backend-bytes")),
+            "Raise the quota while you [convert the database layout](server-reference.md#convert-the-database-layout).", Edit("quota-backend-bytes")),
         &reason("v2-data", &["illegal v2store content", "detected disallowed v2 WAL"],
             "etcd 3.6 found v2 data",
-            "Install etcd 3.5 again. `{doctor} --upgrade-to 3.6` then shows how to [remove that data](upgrade.md#leftover-v2-data).", Start),
+            "Install etcd 3.5 again. `{doctor} --upgrade-to 3.6` then shows how to [remove that data](doctor.md#leftover-v2-data).", Start),
         &reason("inconsistent", &["data inconsistency"],
             "its data differs from its peers'", "Run `{doctor} --force-hashes` on another member, to [see who is right](#corrupt).", Nothing),
         &DAMAGE,
@@ -278,39 +278,29 @@ impl Reason {
 
 #[cfg(test)]
 mod tests {
-    use quorate_advice::Place;
-
     use super::*;
 
-    fn table(reasons: &[&Reason]) -> String {
-        let row = |reason: &&Reason| {
-            let messages = Vec::from_iter(reason.messages.iter().map(|text| format!("`{text}`")));
-            let Reason { cause, fix, next, .. } = reason;
-            let fix = Place::default().fill(fix);
-            let replace = if *next == Replace {
-                " To run it again, [replace it](#replace-a-member)."
-            } else {
-                ""
-            };
-            format!("| {} | {cause} | {fix}{replace} |\n", messages.join(", "))
+    /// The page has only the reasons for which the manual adds a procedure to what `doctor` prints.
+    fn row(reason: &Reason) -> Option<String> {
+        let cause = match reason.fix.split_once("](") {
+            Some((_, rest)) => format!("[{}]({})", reason.cause, rest.split_once(')').unwrap().0),
+            None if reason.next == Replace => reason.cause.to_owned(),
+            None => return None,
         };
-        "| Message | Cause | Fix |\n|---|---|---|\n".to_owned()
-            + &String::from_iter(reasons.iter().map(row))
+        let messages = Vec::from_iter(reason.messages.iter().map(|text| format!("`{text}`")));
+        Some(format!("| {} | {cause} |\n", messages.join(", ")))
     }
 
     #[test]
-    fn the_troubleshooting_page_has_the_tables() {
+    fn the_troubleshooting_page_has_the_table() {
+        const HEADER: &str = "| The member logs | Cause |\n|---|---|\n";
         let path = testbed::docs::path("docs/troubleshooting.md");
         let page = std::fs::read_to_string(&path).unwrap();
+        let start = page.find(HEADER).unwrap() + HEADER.len();
+        let end = start + page[start..].find("\n\n").unwrap() + 1;
+        let rows = String::from_iter(EXITS.iter().chain(WAITS).copied().filter_map(row));
         let mut expected = page.clone();
-        for (heading, reasons) in
-            [("## A member does not start", EXITS), ("## A member runs but does not join", WAITS)]
-        {
-            let section = expected.find(heading).unwrap();
-            let start = section + expected[section..].find("| Message").unwrap();
-            let end = start + expected[start..].find("\n\n").unwrap() + 1;
-            expected.replace_range(start..end, &table(reasons));
-        }
+        expected.replace_range(start..end, &rows);
         if std::env::var_os("UPDATE_DOCS").is_some() {
             return std::fs::write(path, expected).unwrap();
         }
