@@ -23,6 +23,7 @@ use xtask_support::{durability, prerequisites, repo};
 const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo                       Try Quorate on a temporary local cluster
+  cargo xtask build                      Build the programs for installation
   cargo xtask check --house              Check the house rules
   cargo xtask test client/lib            Run the checks and one suite
   cargo xtask test --full                Run all tests, or resume such a run

@@ -3,6 +3,11 @@
 use std::io;
 use std::process::Command;
 
+use crate::build_tools;
+
+/// What a release ships.
+pub const PROGRAMS: [&str; 2] = ["quorate", "quorate-server"];
+
 /// Returns whether the build succeeded.
 pub fn build_debug(programs: &[&str]) -> io::Result<bool> {
     // Selecting any test also enables the features of dev-dependencies, as `cargo test --workspace` does.
@@ -16,6 +21,10 @@ pub fn build_release(programs: &[&str]) -> io::Result<bool> {
 }
 
 fn build(selection: &[&str], programs: &[&str]) -> io::Result<bool> {
+    if let Some(error) = build_tools::missing() {
+        eprintln!("{error}");
+        return Ok(false);
+    }
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.arg("build").args(selection).args(programs.iter().flat_map(|name| ["--bin", name]));
     Ok(cargo.status()?.success())

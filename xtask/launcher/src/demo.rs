@@ -6,14 +6,13 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use crate::cargo;
+use crate::cargo::{self, PROGRAMS};
 
 /// The CPU time of the first build, from docs/contributing/development.md.
 const CPU_MINUTES: usize = 26;
 /// The longest chain of crates, which more cores do not shorten.
 const MINUTES_MIN: usize = 4;
 
-const PROGRAMS: [&str; 2] = ["quorate", "quorate-server"];
 const RECORDER: &str = "xtask-demo";
 
 const HELP: &str = "\

@@ -25,10 +25,14 @@ impl Target {
         Self(dir)
     }
 
-    fn run(&self, arguments: &str) -> Output {
+    fn command(&self, arguments: &str) -> Command {
         let mut launcher = Command::new(self.0.join("debug/launcher"));
-        launcher.args(arguments.split(' ')).env("CARGO", "echo").current_dir(&self.0);
-        launcher.output().expect("the launcher starts")
+        launcher.args(arguments.split(' ')).env("CARGO", "/bin/echo").current_dir(&self.0);
+        launcher
+    }
+
+    fn run(&self, arguments: &str) -> Output {
+        self.command(arguments).output().expect("the launcher starts")
     }
 
     fn prints(&self, arguments: &str) -> String {
@@ -68,8 +72,46 @@ fn only_what_will_run_is_built() {
 #[test]
 fn wrong_options_build_nothing() {
     let target = Target::with("wrong", &[]);
-    for arguments in ["demo --record", "demo --programs", "demo --release --programs bin"] {
+    for arguments in
+        ["demo --record", "demo --programs", "demo --release --programs bin", "build x"]
+    {
         let output = target.run(arguments);
         assert_eq!((output.status.code(), output.stdout), (Some(2), Vec::new()), "{arguments}");
     }
+}
+
+#[test]
+fn a_missing_tool_is_reported_before_any_build() {
+    let target = Target::with("tools", &[]);
+    for (tool, stand_in, name) in [
+        ("cc", None, "a C compiler (cc)"),
+        ("make", None, "make"),
+        ("perl", None, "perl with its standard modules"),
+        ("perl", Some("/bin/false"), "perl with its standard modules"),
+    ] {
+        let path = target.0.join("path");
+        fs::remove_dir_all(&path).ok();
+        fs::create_dir(&path).unwrap();
+        for other in ["cc", "make", "perl"] {
+            let program = if other == tool { stand_in } else { Some("/bin/true") };
+            if let Some(program) = program {
+                symlink(program, path.join(other)).unwrap();
+            }
+        }
+        for arguments in ["build", "demo", "check"] {
+            let output =
+                target.command(arguments).env("PATH", &path).env_remove("CC").output().unwrap();
+            let printed = String::from_utf8_lossy(&output.stdout);
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert!(!output.status.success() && !printed.contains("--bin"), "{printed}");
+            assert!(error.contains(&format!("without {name}\n")), "{error}");
+        }
+    }
+}
+
+#[test]
+fn build_makes_both_programs_and_runs_none() {
+    let printed = Target::with("build", &["release/quorate"]).prints("build");
+    let end = " --locked --release --bin quorate --bin quorate-server\n";
+    assert!(printed.ends_with(end) && printed.lines().count() == 1, "{printed}");
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use super::elf::Arch;
 use super::legal::Release;
-use crate::{prerequisites, reference, repo};
+use crate::{reference, repo};
 
 /// Pinned pip requirements.
 const TOOLS: [&str; 2] = ["ziglang==0.15.2", "cargo-zigbuild==0.24.1"];
@@ -22,7 +22,6 @@ pub struct Build<'a> {
 impl Build<'_> {
     /// Builds the programs, and returns their paths.
     pub fn run(&self, arch: Arch, names: &[&str]) -> Result<Vec<PathBuf>> {
-        prerequisites::install("release", &[prerequisites::MAKE, prerequisites::PERL])?;
         let target = format!("{}-unknown-linux-musl", arch.machine());
         repo::add_rust_target(&target)?;
         let tools = install()?;

@@ -5,7 +5,7 @@
 use testbed::{Client, Version};
 
 use crate::check::Platform;
-use crate::prerequisites::{MAKE, PIP, Prerequisite};
+use crate::prerequisites::{PIP, Prerequisite};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
@@ -55,10 +55,9 @@ const STRACE: Need = program("strace", "strace", "simulating a hung disk");
 const TMUX: Need = program("tmux", "tmux", "the dashboard in a real terminal");
 const ZSTD: Need = program("zstd", "zstd", "decompressing a backup without the agent");
 
-/// Small packages that the build, the checks or many suites use.
+/// Small packages that the checks or many suites use.
 pub const BASIC: &[Need] = &[
     DPKG,
-    Need::Program(MAKE),
     program("curl", "curl", "an independent HTTP client"),
     GIT,
     program("ip", "iproute2", "network namespaces"),

@@ -14,14 +14,6 @@ pub struct Prerequisite {
     pub why: &'static str,
 }
 
-/// Needed to build the server. Some hosts have a C compiler but no make.
-pub const MAKE: Prerequisite =
-    Prerequisite { program: "make", package: "make", why: "building the server's allocator" };
-
-/// Needed to build any program.
-pub const PERL: Prerequisite =
-    Prerequisite { program: "perl", package: "perl", why: "building OpenSSL" };
-
 pub const DEBOOTSTRAP: Prerequisite = Prerequisite {
     program: "debootstrap",
     package: "debootstrap",
