@@ -3,8 +3,8 @@
 use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
 
 use crate::support::{
-    Agent, FaultyS3Proxy, Hook, ProxyFault, Running, S3Server, Stage, get_all, put_many, temp_dir,
-    text,
+    Agent, FaultyS3Proxy, Hook, ProxyFault, QUORATE, Running, S3Server, Stage, get_all, put_many,
+    temp_dir, text,
 };
 
 const ETCD: &str = "3.5.1";
@@ -87,6 +87,20 @@ async fn a_key_loss_in_the_deltas_is_not_recovered_unasked() {
     agent.run(&["recover", "--dry-run", "--revision", &emptied]).await.ok();
     agent.run(&["recover", "--yes", "--revision", &revision.to_string()]).await.ok();
     assert_eq!(get_all(&cluster.client().await).await.0, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_start_commands_name_the_server_of_the_backup() {
+    for (version, binary) in [(ETCD, "etcd"), (QUORATE, "quorate-server")] {
+        let Stage { cluster, client, store, agent, dir, .. } = &mut Stage::start(version, 1).await;
+        put_many(client, "key", 3, 10).await;
+        agent.back_up().await;
+        cluster.kill(0);
+
+        let agent = store.recovering_into(dir.path()).with("--from-backup", "latest");
+        let plan = agent.run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
+        assert!(plan.contains(&format!(" {binary} --name ")), "{plan}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -110,7 +110,7 @@ pub struct RecoverCommand {
     /// Backend quota in bytes [default: the old quota, or more if the data needs it]
     #[arg(long, value_name = "BYTES", help_heading = "Target")]
     quota_backend_bytes: Option<u64>,
-    /// Server binary in the printed start commands [default: etcd if the survivor ran etcd, otherwise quorate-server]
+    /// Server binary in the printed start commands [default: quorate-server if the source is known to be from it, otherwise etcd]
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY", help_heading = "Manual recovery")]
     server_binary: Option<PathBuf>,
     /// Shell command that starts a member. It receives QUORATE_RECOVER_NAME, _DATA_DIR (first member only), _PEER_URLS, _CLIENT_URLS,

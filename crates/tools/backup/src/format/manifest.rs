@@ -278,6 +278,12 @@ impl Manifest {
         self.id.manifest_object(&self.cluster_id)
     }
 
+    /// The server that the backup is from.
+    pub fn server(&self) -> Server {
+        let installed = self.installation.as_ref().map(|installation| installation.server);
+        self.source.server.or(installed).unwrap_or(Server::Unknown)
+    }
+
     /// True unless the backup is disputed (other members reported a different hash). Only valid backups count for
     /// retention and as `latest`.
     pub fn is_valid_backup(&self) -> bool {

@@ -78,8 +78,6 @@ pub struct DrillReport {
 
 /// The server for a drill without `--server-binary`: the one that the backup is from, or else the other one.
 pub fn default_server(backup: Option<&Manifest>) -> Option<PathBuf> {
-    let installed = backup.and_then(|backup| Some(backup.installation.as_ref()?.server));
-    let server = backup.and_then(|backup| backup.source.server).or(installed);
     let version = backup.map_or("", |backup| &backup.source.server_version);
     let find = |name: &str| {
         let copy = Path::new(DRILL_SERVER_DIR).join(name);
@@ -88,7 +86,7 @@ pub fn default_server(backup: Option<&Manifest>) -> Option<PathBuf> {
         }
         find_program(Path::new(name)).ok()
     };
-    choose_server(server.unwrap_or(Server::Unknown), find)
+    choose_server(backup.map_or(Server::Unknown, Manifest::server), find)
 }
 
 /// Empty if the server does not run.

@@ -11,6 +11,7 @@ use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
 use quorate_backup::restore::data_dir::{default_bump, token_for};
 use quorate_backup::restore::rehearsal;
 use quorate_etcd_files::datadir::{DataDir, resolve};
+use quorate_host::installation::Server;
 
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{BaseOrigin, Inventory, ServerKind};
@@ -35,8 +36,6 @@ pub fn new_request(
         Inventory::Survivor(own) if own.members.len() == 1 && own.lost.is_none() && is_whole => 0,
         _ => default_bump(catalogue, host_revision_max, source.revision_max),
     };
-    let is_etcd = matches!(inventory, Inventory::Survivor(own) if own.server == ServerKind::Etcd);
-    let default_binary = if is_etcd { "etcd" } else { "quorate-server" };
     // Deltas can make the database much larger than its base backup, but not larger than the cluster's quota.
     let old_quota = match inventory {
         Inventory::Backup(backup) => backup.manifest.quota_bytes.filter(|old| *old > QUOTA_DEFAULT),
@@ -60,7 +59,7 @@ pub fn new_request(
             .manual
             .server_binary
             .clone()
-            .unwrap_or_else(|| default_binary.into()),
+            .unwrap_or_else(|| default_binary(inventory).into()),
         start_hook: options.manual.start_hook.clone(),
         wait_seconds: options.wait_seconds,
         is_fenced: options.others_are_off,
@@ -82,6 +81,15 @@ pub fn new_request(
         undone_writes: None,
         time: options.time(),
     })
+}
+
+/// A snapshot file does not show its server. Most hosts have only etcd.
+fn default_binary(inventory: &Inventory) -> &'static str {
+    let is_quorate = match inventory {
+        Inventory::Survivor(own) => own.server == ServerKind::Quorate,
+        Inventory::Backup(backup) => backup.manifest.server() == Server::Quorate,
+    };
+    if is_quorate { "quorate-server" } else { "etcd" }
 }
 
 fn source_request(options: &Options, choice: &Choice) -> Result<SourceRequest> {
