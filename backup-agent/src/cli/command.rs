@@ -70,8 +70,8 @@ pub enum Command {
     History(HistoryCommand),
     /// Write keys from an earlier state into the live cluster
     ///
-    /// The earlier state is required: pass --time, --revision, --from-backup, --from-file or --from-data-dir. --live also
-    /// needs --revision.
+    /// On a terminal, it lists the changes that you can undo. Otherwise, pass --time, --revision, --from-backup, --from-file
+    /// or --from-data-dir. --live also needs --revision.
     ///
     /// Shows a plan, and saves an undo file before the first write. By default it only creates missing keys. A key that
     /// another client writes meanwhile is never overwritten.

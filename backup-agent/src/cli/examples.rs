@@ -50,7 +50,7 @@ Exit codes:
   8    a server or a host failed during a drill or a recovery
   9    the backups, the recording or the drills are late or failing
   10   incomplete: a backup lacks files or v2 keys, or restore-keys could not
-       write a planned key or undo a write
+       write, undo or confirm every key
   130  stopped by a signal or by the operator
 Any other code is a failure.
 

@@ -86,8 +86,9 @@ impl Progress {
     }
 
     pub fn set(&self, done: u64, total: u64) {
-        self.set_done(done);
+        // Each call can draw the bar, which must not show more than its total.
         self.set_total(total);
+        self.set_done(done);
     }
 
     /// Advances by the number of bytes read.
