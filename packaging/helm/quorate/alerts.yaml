@@ -168,7 +168,7 @@ groups:
         expr: quorate_backup_failures >= 3
         labels: {severity: warning}
         annotations:
-          summary: Read last_error in the status file on {{ $labels.instance }}. The last {{ $value }} backups have failed.
+          summary: Run quorate backup status on {{ $labels.instance }}. The last {{ $value }} backups have failed.
           runbook: docs/alerts.md#backups-fail
 
       # A standby is healthy only while the active agent is. A key loss has its own alert.
@@ -200,7 +200,7 @@ groups:
         expr: max by (cluster) (quorate_backup_key_loss) == 1
         labels: {severity: critical}
         annotations:
-          summary: Read key_loss in the backup agent's status file, then restore the keys or acknowledge the loss with unpin. {{ $labels.cluster }} has lost most of its keys.
+          summary: Run quorate backup status, then restore the keys or acknowledge the loss with unpin. {{ $labels.cluster }} has lost most of its keys.
           runbook: docs/alerts.md#the-cluster-has-lost-keys
 
       - alert: NewBackupTimeline
@@ -238,7 +238,7 @@ groups:
         expr: quorate_backup_drill_failing == 1
         labels: {severity: warning}
         annotations:
-          summary: Read last_drill_error in the status file on {{ $labels.instance }}. The last restore drill failed, so the backup may not be restorable.
+          summary: Run quorate backup drill on {{ $labels.instance }}. The last restore drill failed, so the backup may not be restorable.
           runbook: docs/alerts.md#drills-fail
 
       - alert: DefragmentationFails
@@ -253,7 +253,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Read recording_error in the status file on {{ $labels.instance }}. No changes have been recorded for more than 5 minutes.
+          summary: Run quorate backup status on {{ $labels.instance }}. No changes have been recorded for more than 5 minutes.
           runbook: docs/alerts.md#backups-fail
 
       - alert: OldBackupsStay
