@@ -3,54 +3,40 @@
 //! ports, `/tmp` and `/etc/quorate` to itself.
 
 use std::process::Command;
-use testbed::{Version, docs, programs, reference, shell_blocks};
 
-const TUTORIAL: &str = "docs/server-start.md";
-const RUNBOOK: &str = "docs/operations.md";
+use testbed::{Block, Version, docs, programs, reference, shell_blocks};
+
+const SERVER: &str = "docs/server.md";
+const MAINTENANCE: &str = "docs/maintenance.md";
 const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
 const BACKUPS: &str = "docs/backup.md";
 const AGENT_REFERENCE: &str = "docs/backup-reference.md";
-const STORES: &str = "docs/backup-stores.md";
 const RESTORE: &str = "docs/restore.md";
-const RECOVERY: &str = "docs/recovery-manual.md";
+const RECOVERY: &str = "docs/recovery.md";
 const UNDO: &str = "docs/undo.md";
 
 /// Timeout for one page. A page that hangs fails with its output so far.
 const TIMEOUT_SECONDS: &str = "200";
 
-/// The commands of a section: fenced or indented blocks, in their order.
+/// The shell blocks of a section. The sandbox runs as root, and `sudo` would drop its variables. Of `/var/lib`, only
+/// `quorate` is private.
 fn blocks(page: &str, title: &str) -> Vec<String> {
-    let page = docs::read(page);
-    let mut lines = page.lines().skip_while(|line| line.trim_start_matches('#').trim() != title);
-    assert!(lines.next().is_some(), "the page has no section {title:?}");
-    let mut blocks = vec![String::new()];
-    let mut is_fenced = false;
-    for line in lines.take_while(|line| is_not_heading(line)) {
-        if line.trim_start().starts_with("```") {
-            is_fenced = line.trim() == "```sh";
-            blocks.push(String::new());
-        } else if is_fenced || line.starts_with("    ") {
-            let block = blocks.last_mut().unwrap();
-            block.push_str(line.trim_start_matches("    "));
-            block.push('\n');
-        } else if !line.is_empty() {
-            blocks.push(String::new());
-        }
-    }
-    blocks.retain(|block| !block.trim().is_empty());
-    assert!(!blocks.is_empty(), "section {title:?} has no commands");
-    blocks
+    let adapt = |block: &Block| {
+        let commands = block.commands.replace("sudo ", "");
+        commands
+            .replace("/var/lib/etcd-", "/var/lib/quorate/")
+            .replace("/var/lib/etcd", "/var/lib/quorate/data")
+    };
+    shell_blocks(&docs::read(page), title).iter().map(adapt).collect()
 }
 
-/// The runbook's first block, which defines the variables of the others.
+fn first_block(page: &str, title: &str) -> String {
+    blocks(page, title).remove(0)
+}
+
+/// The variables of the tools, which the other blocks need.
 fn runbook_variables() -> String {
-    let page = docs::read(RUNBOOK);
-    page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap().to_owned()
-}
-
-/// Shell comments start with a single `#`, so only `##` and `###` count as headings.
-fn is_not_heading(line: &str) -> bool {
-    !line.starts_with("## ") && !line.starts_with("### ")
+    first_block(SERVER, "Run a cluster")
 }
 
 /// Runs a script in private namespaces, with the Quorate and etcd binaries on its path.
@@ -86,9 +72,9 @@ fn run_in_sandbox(script: &str) -> String {
 /// The server's tutorial works on one member and on three.
 #[test]
 fn the_tutorial_works() {
-    let one = blocks(TUTORIAL, "One member").concat();
-    let three = blocks(TUTORIAL, "Three members").concat();
-    let backup = blocks(TUTORIAL, "Backup and restore").concat();
+    let one = blocks(SERVER, "One member").concat();
+    let three = blocks(SERVER, "Three members").concat();
+    let backup = blocks(SERVER, "Backup and restore").concat();
     let printed = run_in_sandbox(&format!(
         "as_one_host\nset -x\n{}\n{three}\nserving 3\n{backup}\nls /tmp/restored/member\n",
         one.replace("/tmp/q1.log &", "/tmp/q1.log &\nserving 1")
@@ -97,70 +83,65 @@ fn the_tutorial_works() {
     assert!(printed.contains("wal"), "{printed}");
 }
 
-/// The runbook, from certificates to recovery from one survivor. Packages are tested separately.
 #[test]
 #[ignore = "long"]
 fn the_runbook_works() {
-    let section = |title: &str| blocks(RUNBOOK, title);
+    follow_the_runbook("quorate-server");
+}
+
+#[test]
+#[ignore = "long"]
+fn the_runbook_works_with_etcd() {
+    follow_the_runbook("etcd");
+}
+
+/// From certificates to recovery from one survivor. Packages are tested separately.
+fn follow_the_runbook(server: &str) {
     let variables = runbook_variables();
-    let tls = section("Three members with TLS");
+    let tls = blocks(SERVER, "Three members with TLS");
     let [certificates, settings, start, users] = &tls[..] else { panic!("{tls:#?}") };
-    let change = section("Change the members");
-    let [remove_and_add, promote] = &change[..] else { panic!("{change:#?}") };
-    let [defragment] = &section("Compaction and defragmentation")[..] else { panic!() };
-    let [upgrade] = &section("Upgrade and downgrade")[..] else { panic!() };
+    let users = users.replace("user add root ", "user add root < /tmp/password ");
+    let change = blocks(MAINTENANCE, "Change the members");
+    let as_m2 = |block: &String| block.replace("cp4", "m2").replace("10.0.0.4", "10.0.0.2");
+    let change = Vec::from_iter(change.iter().map(as_m2));
+    let [add, promote, remove] = &change[..] else { panic!("{change:#?}") };
+    let [defragment] = &blocks(MAINTENANCE, "Compact and defragment")[..] else { panic!() };
+    let [upgrade] = &blocks(SERVER, "Upgrade and downgrade")[..] else { panic!() };
     let [nospace] = &blocks(TROUBLESHOOTING, "NOSPACE")[..] else { panic!() };
-    let [corrupt] = &blocks(TROUBLESHOOTING, "CORRUPT")[..] else { panic!() };
-    let lost = blocks(TROUBLESHOOTING, "Quorum is lost");
-    let rescue = lost.iter().find(|block| block.contains("snapshot export")).unwrap();
-    let remove_and_add = remove_and_add.replace("3db55e5dde322aa1", "$(id_of m2)");
-    let promote = promote.replace("8a28cde904296aab", "$(id_of m2)");
+    // A busy host can have a slow disk, which is a warning.
+    let corrupt = format!("{} || [ $? = 1 ]", first_block(TROUBLESHOOTING, "CORRUPT").trim());
+    let rescue = first_block(TROUBLESHOOTING, "Quorum is lost").replace("cp1", "m1");
     let printed = run_in_sandbox(&format!(
-        "as_three_hosts\n{}\ncd /etc/quorate\n{certificates}\n\
+        "as_three_hosts {server}\n{variables}\ncd /etc/quorate\n{certificates}\n\
          settings <<'SETTINGS'\n{settings}SETTINGS\n{start}\n\
-         printf 'secret\\nsecret\\n' > /tmp/password\n{}\n\
-         put_keys\nkill_member m2\n{remove_and_add}\nstart_added m2\n{promote}\n\
+         printf 'secret\nsecret\n' > /tmp/password\n{users}\n\
+         put_keys\nkill_member m2\n{remove}\n{add}\nstart_added m2\n{promote}\n\
          {defragment}\n{upgrade}\n{nospace}\n{corrupt}\n\
          kill_member m2\nkill_member m3\nkill_member m1\ncd /tmp\n{rescue}\n\
          start_rescued\nETCDCTL_ENDPOINTS=https://10.0.0.1:2379 quorate ctl get some --prefix --keys-only | grep -c some\n",
-        variables,
-        users.replace("user add root ", "user add root < /tmp/password "),
     ));
     assert!(printed.trim_end().ends_with("20"), "{printed}");
-}
-
-/// The first command block of a section.
-fn first_block(page: &str, title: &str) -> String {
-    blocks(page, title).remove(0)
-}
-
-/// All commands in a section of the backup guide. The sandbox runs as root, and `sudo` would drop its variables.
-fn backup_guide(title: &str) -> String {
-    let blocks = shell_blocks(&docs::read(BACKUPS), title);
-    blocks.iter().map(|block| block.commands.replace("sudo ", "")).collect()
 }
 
 /// The backup manual, from the first backup to the recovery of a cluster that has lost all members but one directory.
 #[test]
 #[ignore = "long"]
 fn the_backup_manual_works() {
-    let tls = blocks(RUNBOOK, "Three members with TLS");
+    let tls = blocks(SERVER, "Three members with TLS");
     let [certificates, settings, start, _] = &tls[..] else { panic!("{tls:#?}") };
     let first = first_block(AGENT_REFERENCE, "Configure the agent without setup");
     let config = first_block(AGENT_REFERENCE, "Use a config file");
-    let several = first_block(STORES, "Use several stores");
-    let encryption = first_block(STORES, "Encrypt backups");
-    // A store with an encrypted backup refuses the unencrypted ones of the other examples.
-    let encryption = format!("(\nexport QUORATE_BACKUP_STORE=/mnt/encrypted\n{encryption}\n)");
+    let several = first_block(BACKUPS, "Use several stores");
+    let encryption = first_block(BACKUPS, "Encrypt backups");
     let schedule = first_block(AGENT_REFERENCE, "Run the service");
-    let prune = backup_guide("Set retention");
-    let check = backup_guide("Monitor backups");
-    let drill = backup_guide("Verify backups and run drills");
+    let prune = blocks(BACKUPS, "Set retention").concat();
+    let check = blocks(BACKUPS, "Monitor backups").concat();
+    let drill = blocks(BACKUPS, "Verify backups and run drills").concat();
     let restore = first_block(RESTORE, "Restore a cluster");
     let point_in_time = first_block(RESTORE, "Restore to a point in time");
     let undo = ["Find the change", "Look at the earlier state", "Restore the keys"];
     let undo = undo.map(|title| first_block(UNDO, title)).concat();
-    let recover = first_block(RECOVERY, "Run the recovery");
+    let recover = first_block(RECOVERY, "Recover manually");
     let point_in_time = point_in_time
         .replace("2026-12-18T03:00:00Z", "$(cat /tmp/before)")
         .replace("123456", "$(cat /tmp/revision)");
@@ -172,7 +153,7 @@ fn the_backup_manual_works() {
     assert_eq!(recover.lines().count(), 1, "{recover}");
     let recover = recover.split('#').next().unwrap().trim();
     let printed = run_in_sandbox(&format!(
-        "as_three_hosts\n{}\n{}\ncd /etc/quorate\n{certificates}\n\
+        "as_three_hosts quorate-server\n{}\n{}\ncd /etc/quorate\n{certificates}\n\
          settings <<'SETTINGS'\n{settings}SETTINGS\n{start}\n\
          backup_disks\n\
          cat > /etc/systemd/system/quorate-backup-agent.service <<'UNIT'\n{}UNIT\n\

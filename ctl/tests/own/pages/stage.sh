@@ -39,9 +39,10 @@ as_one_host() {
     export PATH=$BIN:/run/quorate-pages/built:/run/quorate-pages/etcd:$PATH
 }
 
-# Three hosts with the packages installed, each in its own network namespace.
+# Three hosts with the packages installed, each in its own network namespace. The argument names the members' binary.
 as_three_hosts() {
     local n
+    export SERVER=$1
     mkdir -p /run/netns
     mount -t tmpfs tmpfs /run/netns
     ip link add machines type bridge
@@ -67,7 +68,7 @@ as_three_hosts() {
 #!/usr/bin/env bash
 set -a
 . "/tmp/settings.$1"
-ip netns exec "$1" quorate-server --data-dir "/var/lib/quorate/$1" >> "/tmp/$1.log" 2>&1 &
+ip netns exec "$1" "$SERVER" --data-dir "/var/lib/quorate/$1" >> "/tmp/$1.log" 2>&1 &
 echo $! > "/tmp/$1.pid"
 START
     cat > /tmp/wait << 'WAIT'
@@ -94,10 +95,6 @@ settings() {
 kill_member() {
     kill -9 "$(cat "/tmp/$1.pid")"
     while kill -0 "$(cat "/tmp/$1.pid")" 2> /dev/null; do sleep 0.05; done
-}
-
-id_of() {
-    quorate ctl member list | sed -n "s/^\([0-9a-f]*\), [a-z]*, $1, .*/\1/p;s/^\([0-9a-f]*\), unstarted, , .*/\1/p" | head -n 1
 }
 
 put_keys() {
