@@ -1,4 +1,5 @@
-//! Runs `quorate demo` where it has little else: with etcd in place of Quorate's server, and in an empty root.
+//! Runs `quorate demo` where it has little else: after the README's installation, with etcd in place of Quorate's server, and in
+//! an empty root.
 
 #[path = "demo/traces.rs"]
 mod traces;
@@ -8,13 +9,36 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use testbed::{Version, output, programs, reference};
+use testbed::{Version, docs, output, programs, reference, shell_blocks};
 
 use traces::{assert_all_steps_passed, assert_nothing_left};
 
 /// `cp` makes the copy: a file that this process has open for writing could not be executed.
 fn copy(file: &Path, dir: &Path) {
     output(Command::new("cp").arg(file).arg(dir)).expect("a copy");
+}
+
+/// The programs under test stand in for the result of `cargo xtask build`.
+#[test]
+fn the_readmes_steps_install_the_demo_and_the_plugin() {
+    let steps = shell_blocks(&docs::read("README.md"), "Install").remove(0).commands;
+    assert!(docs::read("docs/install.md").contains(&steps), "the manual has other steps");
+    let (build, install) = steps.split_once('\n').unwrap();
+    assert_eq!(build, "cargo xtask build");
+    let bin = tempfile::tempdir().unwrap();
+    let install = install
+        .replace("sudo ", "")
+        .replace("target/release", &programs::dir().to_string_lossy())
+        .replace("/usr/local/bin", &bin.path().to_string_lossy());
+    output(Command::new("sh").args(["-ec", &install])).unwrap();
+
+    let help = output(Command::new(bin.path().join("kubectl-quorate")).arg("--help")).unwrap();
+    assert!(help.contains("kubectl quorate"), "{help}");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut demo = Command::new(bin.path().join("quorate"));
+    demo.args(["demo", "--headless", "1"]).env("TMPDIR", temp_dir.path()).env("PATH", bin.path());
+    let printed = assert_all_steps_passed(&demo.output().unwrap());
+    assert!(printed.contains("3 members of quorate-server"), "{printed}");
 }
 
 fn run_with_etcd(version: Version) {

@@ -27,6 +27,7 @@ fn it_leads_to_a_tested_backup_and_a_recovery() -> Result<()> {
     // A busy test host can have a slow disk, which is a warning.
     let doctor = shell_blocks(&page, "1. Check the cluster").remove(0).commands;
     let verdict = lab.hosts[0].run(&format!("{} || [ $? = 1 ]", doctor.trim()))?;
+    println!("{verdict}");
     ensure!(verdict.contains("HEALTHY") || verdict.contains("WARNING"), "{verdict}");
     let answers = [
         ("Store for", "/mnt/shared/etcd"),
