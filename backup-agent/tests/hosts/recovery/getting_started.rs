@@ -11,7 +11,7 @@ use super::operator::{
 #[test]
 #[ignore = "long"]
 fn it_leads_to_a_tested_backup_and_a_recovery() -> Result<()> {
-    let page = docs::read("docs/getting-started.md").replace("cp2,cp3", "node2,node3");
+    let page = docs::read("docs/getting-started.md");
     let mut lab = start(Layout::Systemd)?;
     let keys = replicated_keys(&lab, 7)?;
     let step = |title: &str, answers: &[(&str, &str)]| {
