@@ -9,7 +9,8 @@ use quorate_advice::text::short_id;
 use quorate_context::{Context, Output, Ui};
 use quorate_input::split_list;
 use quorate_recovery::error::Result;
-use quorate_recovery::rejoin::{Next, Options, Prepared, Rejoin, prepare};
+use quorate_recovery::list;
+use quorate_recovery::rejoin::{Findings, Next, Options, Prepared, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
 use serde::{Deserialize, Serialize};
 
@@ -105,6 +106,24 @@ async fn plan(options: &mut Options, terminal: &Terminal) -> Result<Prepared> {
     }
 }
 
+/// The next step for a member that is a voter already. It must not cost the quorum, or the only copy of the data.
+fn instead_of_rejoining(findings: &Findings) -> String {
+    let failed = Vec::from_iter(findings.failed_voters.iter().map(String::as_str));
+    if !failed.is_empty() {
+        let verb = if failed.len() == 1 { "does" } else { "do" };
+        return format!(
+            "Keep it running, because {} {verb} not serve. To replace a member, run this command on its own host, or on its \
+             replacement.",
+            list(&failed)
+        );
+    }
+    if findings.n_voters >= 3 {
+        "To replace its data, stop it first.".to_owned()
+    } else {
+        "To add another member on this host, name it with --member.".to_owned()
+    }
+}
+
 /// A rejoin, by its own command or as the wizard's answer. With `logins`, another host may lend its backup settings.
 pub async fn run_rejoin(
     mut options: Options,
@@ -119,11 +138,7 @@ pub async fn run_rejoin(
     let mut printed = Rejoined { found, lost: findings.lost.clone(), ..Rejoined::default() };
     match &prepared.rejoin {
         None => {
-            // Stopping one of fewer than three voters would cost the quorum, or the only copy of the data.
-            let next = match findings.n_voters {
-                3.. => "To replace its data, stop it first.",
-                _ => "To add another member on this host, name it with --member.",
-            };
+            let next = instead_of_rejoining(findings);
             ui.note(format!("Nothing to do: this host's member is a voter already. {next}"));
             printed.n_voters = Some(findings.n_voters);
         }

@@ -20,6 +20,7 @@ mod preview;
 mod rancher;
 mod rebuild;
 mod released;
+mod replacement;
 mod rollback;
 mod ssh;
 mod user_setups;

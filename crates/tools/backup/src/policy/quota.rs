@@ -47,7 +47,8 @@ pub fn free_pages_of(backup: &Manifest) -> FreePages {
     if has_alarm || is_tight { FreePages::Drop } else { FreePages::Keep }
 }
 
-fn is_tight(size_bytes: u64, quota: u64) -> bool {
+/// Whether the quota leaves less than 25% headroom.
+pub fn is_tight(size_bytes: u64, quota: u64) -> bool {
     size_bytes + size_bytes / 4 > quota
 }
 

@@ -8,11 +8,11 @@ use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_client::EtcdError;
-use quorate_cluster::membership::{Membership, is_majority};
+use quorate_cluster::membership::is_majority;
 use quorate_control::state::detect_members;
 use quorate_net::is_wildcard;
 use quorate_observe::member_address::Address;
-use quorate_observe::{ClusterId, MemberState, MemberView, Refusal, Standing};
+use quorate_observe::{ClusterId, ClusterSnapshot, MemberState, MemberView, Refusal, Standing};
 use tokio::time::timeout;
 
 use crate::access::{Access, cannot};
@@ -202,10 +202,10 @@ pub fn describe(member: &MemberFacts) -> String {
 
 /// Returns the members that stay, and those to remove. `replace` has the names or IDs of failed members
 /// that may be removed. With `None`, a failed voter is removed if no other member has failed or is replaced.
-pub async fn split_members(
-    access: &Access,
+pub fn split_members(
+    observed: &ClusterSnapshot,
     survey: &MemberSurvey,
-    LiveCluster { endpoint, members, .. }: &LiveCluster,
+    members: &[MemberFacts],
     replace: Option<&[String]>,
 ) -> Result<(Vec<MemberFacts>, Vec<MemberFacts>)> {
     let (own, named) = (MemberTarget::of(&survey.setup), replace.unwrap_or_default());
@@ -222,7 +222,6 @@ pub async fn split_members(
             hint,
         ));
     }
-    let observed = Membership::new(access.connect([endpoint]).await?).observe().await;
     let (mut remaining, mut removed, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     let is_copy = has_borrowed_data(survey, members);
     for member in members {

@@ -10,12 +10,13 @@ use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::policy::quota::quota_for;
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::findings::Agreement;
+use quorate_cluster::membership::Membership;
 use quorate_cluster::plan::Feature;
 use quorate_control::Host;
 use quorate_control::state::{require_permission, state_dir};
 use quorate_files::durable::create_private_dir;
 use quorate_net::is_loopback;
-use quorate_observe::Collector;
+use quorate_observe::{ClusterSnapshot, Collector, MemberState};
 
 use super::cluster::{
     LiveCluster, find_cluster, has_borrowed_data, known_members, list_as_root,
@@ -64,6 +65,8 @@ pub struct Findings {
     pub warnings: Vec<String>,
     pub lost: Vec<String>,
     pub n_voters: usize,
+    /// If there is nothing to do, the voters that were not seen to serve.
+    pub failed_voters: Vec<String>,
 }
 
 pub struct Prepared {
@@ -166,11 +169,13 @@ async fn plan(
         true => access.confirmed_view(&endpoint).await,
         false => access.view(&endpoint).await,
     };
+    let observed = Membership::new(access.connect([&cluster.endpoint]).await?).observe().await;
     let is_in_cluster = state.has_quorum() && state.cluster_id == Some(cluster.id);
     if is_in_cluster
         && !is_separate(member, &cluster)
         && !has_borrowed_data(member, &cluster.members)
     {
+        findings.failed_voters = failed_voters(&observed, &own, &cluster.members);
         return Ok(None);
     }
     if !options.without_later_writes {
@@ -180,7 +185,7 @@ async fn plan(
         reject_other_cluster(member, &cluster)?;
     }
     let (remaining, removed) =
-        split_members(access, member, &cluster, options.replace.as_deref()).await?;
+        split_members(&observed, member, &cluster.members, options.replace.as_deref())?;
     if own.is_local_only()
         && !remaining.iter().flat_map(|other| &other.peer_urls).all(|url| is_loopback(url))
     {
@@ -199,7 +204,7 @@ async fn plan(
             status.version
         ));
     }
-    let (size, quota) = (status.db_size.unsigned_abs(), u64::try_from(status.db_size_quota).ok());
+    let size = status.db_size.unsigned_abs();
     check_data_space(member, size, 0)?;
     let id = options.id.clone().unwrap_or_else(new_id);
     findings.lost = Box::pin(losses(access, (&id, member), &cluster, state.has_quorum())).await;
@@ -208,14 +213,38 @@ async fn plan(
         member: member.setup.clone(),
         control_plane: control_plane_of(survey, &[]),
         cluster_id: cluster.id.0,
+        quota_bytes: cluster_quota(&observed, &remaining).or(quota_for(size)),
         remaining,
         removed,
         endpoint: cluster.endpoint,
         has_foreign_data: !findings.lost.is_empty(),
-        quota_bytes: quota.filter(|bytes| *bytes > 0).or(quota_for(size)),
     };
     compare_remaining(access, &options.place, &rejoin, findings).await?;
     Ok(Some(rejoin))
+}
+
+fn failed_voters(
+    observed: &ClusterSnapshot,
+    own: &MemberTarget,
+    members: &[MemberFacts],
+) -> Vec<String> {
+    let serves = |member: &MemberFacts| {
+        let state = observed.member(member.member_id()).map(|found| &found.state);
+        state
+            .is_some_and(|state| state.is_alive() && !matches!(state, MemberState::Impaired { .. }))
+    };
+    let others = members.iter().filter(|member| !own.shares_peer_url(&member.peer_urls));
+    let failed = others.filter(|member| !member.is_learner && !serves(member));
+    failed
+        .map(|member| if member.name.is_empty() { &member.id } else { &member.name })
+        .cloned()
+        .collect()
+}
+
+/// The largest quota of the members that stay. Before etcd 3.6, only their metrics show it.
+fn cluster_quota(observed: &ClusterSnapshot, remaining: &[MemberFacts]) -> Option<u64> {
+    let members = remaining.iter().filter_map(|member| observed.member(member.member_id()));
+    members.filter_map(|member| member.db_quota.last().copied()).filter(|bytes| *bytes > 0).max()
 }
 
 /// Whether the member is a cluster by itself, and `cluster` does not list it. The IDs do not show that, because all members

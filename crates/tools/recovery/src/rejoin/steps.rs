@@ -8,6 +8,7 @@ use quorate_advice::progress::{report_step, report_warning};
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
+use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::membership::Membership;
 use quorate_control::edit::Reconfiguration;
@@ -18,6 +19,7 @@ use quorate_observe::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{container_endpoints, describe};
+use super::reclaim::reclaim_replayed_space;
 use crate::access::Access;
 use crate::afterwards::{enable_at_boot, leftovers_of, list_old_keys};
 use crate::error::{RecoveryError, Result};
@@ -133,7 +135,6 @@ impl Rejoin {
         setup_follows: bool,
     ) -> Result<Vec<String>> {
         let mut lines = Vec::new();
-        // A member that replays a long log can exceed its quota.
         let alarms = access.connect([&self.endpoint]).await?.maintenance().alarm_list().await;
         if alarms.is_ok_and(|listed| !listed.alarms.is_empty()) {
             let doctor = Call::new(["doctor"]).as_root().line(place);
@@ -364,6 +365,25 @@ impl<'a> Run<'a> {
         while !self.access.view(&member.ports(true).await.endpoint).await.has_quorum() {
             waiting.pause("it is a voter, but does not serve reads yet").await?;
         }
+        self.reclaim_space().await?;
         Ok(format!("{name} is a voter and serves reads"))
+    }
+
+    /// The member has joined in any case, and [`Rejoin::afterwards`] reports an alarm that remains.
+    async fn reclaim_space(self) -> Result<()> {
+        let Rejoin { member, endpoint, quota_bytes, .. } = self.rejoin;
+        let configured = member.installation.quota_bytes.filter(|bytes| *bytes != 0);
+        // A negative quota disables the limit.
+        let configured = configured.map_or(QUOTA_DEFAULT, i64::cast_unsigned);
+        let quota = configured.max(quota_bytes.unwrap_or_default());
+        let joined = self.access.connect([member.ports(true).await.endpoint]).await?;
+        let other = self.access.connect([endpoint]).await?;
+        if let Err(error) = reclaim_replayed_space(&joined, &other, quota).await {
+            report_warning(&format!(
+                "cannot check that {} is below its quota: {error}",
+                member.name()
+            ));
+        }
+        Ok(())
     }
 }
