@@ -216,6 +216,11 @@ impl Invocation {
         self
     }
 
+    /// Adds global flags.
+    pub fn prepend(&mut self, flags: &[&str]) {
+        self.words.splice(..0, flags.iter().map(|flag| (*flag).into()));
+    }
+
     fn names_endpoint(&self) -> bool {
         let is_flag = |word: &str| {
             let is_older = ["--endpoint", "--peers", "-C"].contains(&word);

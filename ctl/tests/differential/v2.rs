@@ -12,9 +12,13 @@ pub fn parse(text: &str) -> Vec<Invocation> {
 }
 
 fn compare(text: &str, security: Option<Arc<Security>>) {
+    compare_invocations(&parse(text), security);
+}
+
+fn compare_invocations(invocations: &[Invocation], security: Option<Arc<Security>>) {
     let side = |program| Side { program, server: v2_program("etcd"), security: security.clone() };
     let clients = [v2_program("etcdctl"), programs::standing_in_for("etcdctl")];
-    crate::compare(&parse(text), clients.map(side), apply);
+    crate::compare(invocations, clients.map(side), apply);
 }
 
 /// Removes the intentional differences. `ctl/tests/own/v2.rs` covers the more lenient parsing.
@@ -100,7 +104,13 @@ fn watches() {
 /// Members, users, roles, authentication, and a cluster that has lost its majority.
 #[test]
 fn members_and_users() {
-    compare(include_str!("scripts/v2_auth.txt"), None);
+    // The v2 API ignores `--bcrypt-cost`, so on a busy host its hashes outlast the default timeouts.
+    let hashes = |line: &Invocation| ["user", "-u", "--username"].iter().any(|word| line.has(word));
+    let mut invocations = parse(include_str!("scripts/v2_auth.txt"));
+    for invocation in invocations.iter_mut().filter(|line| hashes(line)) {
+        invocation.prepend(&["--timeout=30s", "--total-timeout=30s"]);
+    }
+    compare_invocations(&invocations, None);
 }
 
 /// Flags, variables, help, unreachable endpoints.

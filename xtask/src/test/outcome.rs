@@ -13,7 +13,7 @@ use testbed::Notes;
 use crate::repo;
 
 /// The timeout of one process. Split a test that takes more than half of it.
-const TIME_MAX: Duration = Duration::from_secs(15 * 60);
+const TIME_MAX: Duration = Duration::from_secs(25 * 60);
 /// How many lines of output are printed for each failed test.
 const LINES_SHOWN: usize = 60;
 

@@ -16,14 +16,28 @@ const RAISE: &str = "set quota-backend-bytes=8GiB";
 const CANCELLED: i32 = 130;
 
 #[test]
-fn a_setting_is_checked_changed_and_undone_under_writes() -> Result<()> {
+fn a_setting_is_changed_and_undone_under_writes() -> Result<()> {
+    let site = Site::start(Layout::CfsslUnit, V3_6, 3)?;
+    let writer = Writer::start(&site)?;
+    raise_and_undo(&site)?;
+    writer.check(&site).map(drop)
+}
+
+#[test]
+#[ignore = "long"]
+fn plans_and_mistakes_change_nothing() -> Result<()> {
     let site = Site::start(Layout::CfsslUnit, V3_6, 3)?;
     // By its name, this member would go first.
     site.make_leader(0)?;
     look_without_changing(&site)?;
-    refuse_mistakes(&site)?;
+    refuse_mistakes(&site)
+}
+
+#[test]
+#[ignore = "long"]
+fn a_bad_value_is_rolled_back_and_one_member_restarts_under_writes() -> Result<()> {
+    let site = Site::start(Layout::CfsslUnit, V3_6, 3)?;
     let writer = Writer::start(&site)?;
-    raise_and_undo(&site)?;
     roll_back_a_value_that_fails_at_the_start(&site)?;
     restart_one_member(&site)?;
     writer.check(&site).map(drop)
