@@ -109,7 +109,7 @@ fn follow_the_runbook(server: &str) {
     let [upgrade] = &blocks(SERVER, "Upgrade and downgrade")[..] else { panic!() };
     let [nospace] = &blocks(TROUBLESHOOTING, "NOSPACE")[..] else { panic!() };
     // A busy host can have a slow disk, which is a warning.
-    let corrupt = format!("{} || [ $? = 1 ]", first_block(TROUBLESHOOTING, "CORRUPT").trim());
+    let corrupt = format!("{} -v || [ $? = 1 ]", first_block(TROUBLESHOOTING, "CORRUPT").trim());
     let rescue = first_block(TROUBLESHOOTING, "Quorum is lost").replace("cp1", "m1");
     let printed = run_in_sandbox(&format!(
         "as_three_hosts {server}\n{variables}\ncd /etc/quorate\n{certificates}\n\
@@ -120,6 +120,7 @@ fn follow_the_runbook(server: &str) {
          kill_member m2\nkill_member m3\nkill_member m1\ncd /tmp\n{rescue}\n\
          start_rescued\nETCDCTL_ENDPOINTS=https://10.0.0.1:2379 quorate ctl get some --prefix --keys-only | grep -c some\n",
     ));
+    assert!(printed.contains("3 voters had the same data"), "{printed}");
     assert!(printed.trim_end().ends_with("20"), "{printed}");
 }
 
