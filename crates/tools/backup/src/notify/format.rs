@@ -1,6 +1,6 @@
 //! The message formats of chat services, and how each reports a rejection.
 //!
-//! The services limit each bot's rate, whoever sends. DingTalk blocks a bot for 10 minutes once it exceeds its limit. Feishu
+//! All agents share a bot's rate limit. DingTalk blocks a bot for 10 minutes once it exceeds its limit. Feishu
 //! accepts 100 messages a minute and 5 a second, and can accept fewer on the hour and the half hour.
 
 use std::time::Duration;
