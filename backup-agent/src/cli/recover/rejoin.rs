@@ -108,13 +108,13 @@ async fn plan(options: &mut Options, terminal: &Terminal) -> Result<Prepared> {
 
 /// The next step for a member that is a voter already. It must not cost the quorum, or the only copy of the data.
 fn instead_of_rejoining(findings: &Findings) -> String {
-    let failed = Vec::from_iter(findings.failed_voters.iter().map(String::as_str));
-    if !failed.is_empty() {
-        let verb = if failed.len() == 1 { "does" } else { "do" };
+    let doubtful = Vec::from_iter(findings.doubtful_voters.iter().map(String::as_str));
+    if !doubtful.is_empty() {
+        let verb = if doubtful.len() == 1 { "was" } else { "were" };
         return format!(
-            "Keep it running, because {} {verb} not serve. To replace a member, run this command on its own host, or on its \
-             replacement.",
-            list(&failed)
+            "Keep it running, because {} {verb} not seen to serve. To replace a member, run this command on its own host, or \
+             on its replacement.",
+            list(&doubtful)
         );
     }
     if findings.n_voters >= 3 {

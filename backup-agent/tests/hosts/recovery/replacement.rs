@@ -51,7 +51,7 @@ fn a_working_member_is_not_to_be_stopped_while_another_is_down() -> Result<()> {
     site.make_leader(0)?;
     site.lab.hosts[1].run("systemctl stop etcd")?;
     let printed =
-        site.exits(2, "rejoin --yes", 0, "Keep it running, because node2 does not serve")?;
+        site.exits(2, "rejoin --yes", 0, "Keep it running, because node2 was not seen to serve")?;
     ensure!(!printed.text().contains("stop it"), "{}", printed.text());
     Ok(())
 }

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use quorate_advice::text::{bytes, printable};
 use quorate_advice::{Call, Flag, Hint};
-use quorate_host::examination::QUOTA_DEFAULT;
 use quorate_host::examination::upgrade::Target;
-use quorate_host::installation::{Control, Server};
+use quorate_host::installation::{Control, QUOTA_DEFAULT, Server};
 
 use crate::cluster::{Cluster, Member, unhealthy};
 use crate::gate::Round;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use quorate_advice::text::{bytes, printable};
 use quorate_control::edit::Change;
-use quorate_host::examination::QUOTA_DEFAULT;
+use quorate_host::installation::QUOTA_DEFAULT;
 use quorate_host::installation::syntax::flag_name;
 use quorate_input::tidy;
 use serde::{Deserialize, Serialize};

@@ -63,4 +63,4 @@ pub use run::{ConfirmedPlan, PlanError, Runner};
 pub(crate) use space::{alarm_name, started_learners};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};
 pub use target::Target;
-pub use unattended::{Obstacle, defragment_unattended};
+pub use unattended::{Obstacle, defragment_member_unattended, defragment_unattended};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::checks::one_change_at_a_time;
 use super::{MinGain, Plan, Verdict, defragment};
 use crate::findings::minor_and_patch;
-use quorate_observe::{ClusterSnapshot, runs_quorate};
+use quorate_observe::{AlarmKind, ClusterSnapshot, MemberId, runs_quorate};
 
 /// Why an unattended defragmentation does not start.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,10 +50,35 @@ pub fn defragment_unattended(
     if let Some(obstacle) = versions.into_iter().find_map(unsafe_release) {
         return Err(obstacle);
     }
-    if !allows_downtime && cluster.voters().count() < 3 && !cluster.voters().all(runs_quorate) {
+    if !allows_downtime && needs_downtime(cluster) {
         return Err(Obstacle::Downtime);
     }
     Ok(plan)
+}
+
+/// The plan for one member. It may pause the cluster only while NOSPACE stops the writes anyway.
+pub fn defragment_member_unattended(
+    cluster: &ClusterSnapshot,
+    id: MemberId,
+) -> Result<Plan, Obstacle> {
+    let plan = defragment::plan_for_ids(cluster, &[id]);
+    if let Some(check) = plan.blocking() {
+        return Err(Obstacle::Temporary(check.found.clone()));
+    }
+    let Some(version) = cluster.member(id).and_then(|member| member.version.last()) else {
+        return Err(Obstacle::Temporary("the member's release is unknown".to_owned()));
+    };
+    if let Some(obstacle) = unsafe_release(version) {
+        return Err(obstacle);
+    }
+    if needs_downtime(cluster) && !cluster.has_alarm(&AlarmKind::Nospace) {
+        return Err(Obstacle::Downtime);
+    }
+    Ok(plan)
+}
+
+fn needs_downtime(cluster: &ClusterSnapshot) -> bool {
+    cluster.voters().count() < 3 && !cluster.voters().all(runs_quorate)
 }
 
 /// The releases with a bug that no check can avoid (etcd-io/etcd#11613 and #14733). A later one, #20653, needs a member
@@ -72,7 +97,7 @@ fn unsafe_release(version: &str) -> Option<Obstacle> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_observe::{MemberState, Value, samples};
+    use quorate_observe::{Alarm, MemberState, Value, samples};
 
     const ANY: MinGain = MinGain { percent: 0, mib: 0 };
 
@@ -91,6 +116,20 @@ mod tests {
         assert_eq!(defragment_unattended(&cluster, ANY, false), Err(Obstacle::Downtime));
         assert!(!defragment_unattended(&cluster, ANY, true).unwrap().steps.is_empty());
         assert!(defragment_unattended(&cluster, MinGain::DEFAULT, false).unwrap().steps.is_empty());
+    }
+
+    #[test]
+    fn one_member_needs_a_safe_release_and_pauses_only_a_cluster_that_rejects_writes() {
+        let mut cluster = samples::healthy();
+        let id = cluster.members[1].id;
+        assert_eq!(defragment_member_unattended(&cluster, id).unwrap().steps.len(), 1);
+        cluster.members.truncate(2);
+        assert_eq!(defragment_member_unattended(&cluster, id), Err(Obstacle::Downtime));
+        cluster.alarms = Value::Known(vec![Alarm { member: id, kind: AlarmKind::Nospace }]);
+        assert!(defragment_member_unattended(&cluster, id).is_ok());
+        cluster.members[1].version = Value::Known("3.5.5".to_owned());
+        let refusal = defragment_member_unattended(&cluster, id);
+        assert!(matches!(refusal, Err(Obstacle::UnsafeRelease { .. })));
     }
 
     /// Such a voter counts towards the quorum size, so the cluster has no member to spare.

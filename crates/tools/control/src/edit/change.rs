@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use quorate_host::examination::QUOTA_DEFAULT;
 use quorate_host::installation::SettingSource;
 use quorate_host::installation::syntax::variable_name;
 use quorate_input::split_list;
@@ -37,10 +36,7 @@ impl Change {
         ];
         let advertised = change("initial-advertise-peer-urls", Some(peer_urls));
         changes.extend((!advertised.is_in_settings(member)).then_some(advertised));
-        let configured = member.installation.quota_bytes.filter(|bytes| *bytes != 0);
-        // A negative quota disables the limit.
-        let configured = configured.unwrap_or(QUOTA_DEFAULT).cast_unsigned();
-        let raised = quota.filter(|quota| *quota > configured);
+        let raised = quota.filter(|quota| *quota > member.installation.effective_quota());
         changes.extend(raised.map(|bytes| change(QUOTA, Some(bytes.to_string()))));
         let removed =
             DISCOVERY.into_iter().chain([FORCE_NEW_CLUSTER]).map(|name| change(name, None));

@@ -69,7 +69,7 @@ pub use log::Level;
 pub use log_reader::{LogEntry, LogReader, MemberLog};
 pub use member::{Examined, Peer, Quote, State, Symptom, examine, examine_serving, examine_with};
 pub use open_files::Deleted;
-pub use outlook::{QUOTA_DEFAULT, VOLATILE_DATA};
+pub use outlook::VOLATILE_DATA;
 pub use reasons::{
     DAMAGED, NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, REJECTS_PEER, START_TIMEOUT,
     TOKEN_FULL, TOKEN_USED,

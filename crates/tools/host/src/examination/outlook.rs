@@ -15,15 +15,10 @@ use crate::examination::{addresses, boot, data, edits, erasure, files, settings,
 /// The ID of the fault of a member whose data does not outlast a restart or a reboot.
 pub const VOLATILE_DATA: &str = "volatile-data";
 
-/// The quota that the server takes for none, and for 0.
-pub const QUOTA_DEFAULT: i64 = 2 << 30;
-
 /// The quota of its next start, if that is another one.
 pub(crate) fn new_quota_bytes(running: &Installation, next: &Installation) -> Option<u64> {
-    if next.quota_bytes == running.quota_bytes {
-        return None;
-    }
-    next.quota_bytes.unwrap_or(QUOTA_DEFAULT).try_into().ok()
+    let is_disabled = next.quota_bytes.is_some_and(i64::is_negative);
+    (next.quota_bytes != running.quota_bytes && !is_disabled).then(|| next.effective_quota())
 }
 
 /// `present` are the faults that it has already.

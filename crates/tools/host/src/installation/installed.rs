@@ -11,6 +11,9 @@ use quorate_advice::Compose;
 
 use crate::installation::root::host_root;
 
+/// The quota that the server takes for none, and for 0.
+pub const QUOTA_DEFAULT: i64 = 2 << 30;
+
 /// One member on this host. Paths are host paths, except in `settings`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Installation {
@@ -66,6 +69,11 @@ pub struct Installation {
 }
 
 impl Installation {
+    /// The quota in bytes. A negative setting disables the limit, so it gives more than any database has.
+    pub fn effective_quota(&self) -> u64 {
+        self.quota_bytes.unwrap_or(QUOTA_DEFAULT).cast_unsigned()
+    }
+
     /// A setting's value without stray whitespace. Empty if it is unset or unknown.
     pub fn value(&self, name: &str) -> &str {
         value(&self.settings, name).unwrap_or_default()

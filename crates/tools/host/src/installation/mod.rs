@@ -55,8 +55,8 @@ pub use hold::{HELD_BY_RECOVERY, is_held_by_recovery};
 pub use host::is_same_file;
 pub(crate) use host::{Host, inode_time};
 pub use installed::{
-    ClientTls, Container, Control, Installation, Kind, Mount, Owner, Product, Server, Setting,
-    SettingSource, is_anonymous_volume,
+    ClientTls, Container, Control, Installation, Kind, Mount, Owner, Product, QUOTA_DEFAULT,
+    Server, Setting, SettingSource, is_anonymous_volume,
 };
 pub use listener::{
     PortHolder, UntrustedListener, foreign_holder, foreign_listener, port_holder,

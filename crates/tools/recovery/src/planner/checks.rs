@@ -6,7 +6,6 @@ use std::path::Path;
 use quorate_advice::Hint;
 use quorate_advice::text::short_id;
 use quorate_backup::catalogue::Catalogue;
-use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_backup::system::space::existing_ancestor;
 use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, check_start};
@@ -159,7 +158,7 @@ pub fn reject_unexamined(options: &Options, in_place: &InPlace) -> Result<()> {
 /// Fails if the restored member would reject writes, because only the operator can raise its quota.
 pub fn check_quota(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
     let (first, size) = (in_place.first(), in_place.inventory.size_bytes());
-    let quota = first.installation.quota_bytes.map_or(QUOTA_DEFAULT, i64::cast_unsigned);
+    let quota = first.installation.effective_quota();
     // As in `steps/serving.rs`, an alarm is cleared only if the database can grow by a tenth.
     let needed = if in_place.inventory.has_nospace_alarm() { size + size / 10 } else { size };
     let mut by_hand = workspace.edits(in_place, 0)?.by_hand.into_iter();

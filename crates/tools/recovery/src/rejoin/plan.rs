@@ -66,7 +66,7 @@ pub struct Findings {
     pub lost: Vec<String>,
     pub n_voters: usize,
     /// If there is nothing to do, the voters that were not seen to serve.
-    pub failed_voters: Vec<String>,
+    pub doubtful_voters: Vec<String>,
 }
 
 pub struct Prepared {
@@ -169,13 +169,14 @@ async fn plan(
         true => access.confirmed_view(&endpoint).await,
         false => access.view(&endpoint).await,
     };
-    let observed = Membership::new(access.connect([&cluster.endpoint]).await?).observe().await;
+    let membership = Membership::new(access.connect([&cluster.endpoint]).await?);
     let is_in_cluster = state.has_quorum() && state.cluster_id == Some(cluster.id);
     if is_in_cluster
         && !is_separate(member, &cluster)
         && !has_borrowed_data(member, &cluster.members)
     {
-        findings.failed_voters = failed_voters(&observed, &own, &cluster.members);
+        let observed = membership.observe().await;
+        findings.doubtful_voters = doubtful_voters(&observed, &own, &cluster.members);
         return Ok(None);
     }
     if !options.without_later_writes {
@@ -184,6 +185,7 @@ async fn plan(
     if state.has_quorum() && !options.leaves_cluster {
         reject_other_cluster(member, &cluster)?;
     }
+    let observed = membership.observe().await;
     let (remaining, removed) =
         split_members(&observed, member, &cluster.members, options.replace.as_deref())?;
     if own.is_local_only()
@@ -223,19 +225,21 @@ async fn plan(
     Ok(Some(rejoin))
 }
 
-fn failed_voters(
+fn doubtful_voters(
     observed: &ClusterSnapshot,
     own: &MemberTarget,
     members: &[MemberFacts],
 ) -> Vec<String> {
     let serves = |member: &MemberFacts| {
-        let state = observed.member(member.member_id()).map(|found| &found.state);
-        state
-            .is_some_and(|state| state.is_alive() && !matches!(state, MemberState::Impaired { .. }))
+        observed.member(member.member_id()).is_some_and(|found| {
+            // A member that serves clients only on its own host is known through its peers.
+            matches!(found.state, MemberState::Healthy | MemberState::Unreachable { .. })
+                && observed.is_dependable(found)
+        })
     };
     let others = members.iter().filter(|member| !own.shares_peer_url(&member.peer_urls));
-    let failed = others.filter(|member| !member.is_learner && !serves(member));
-    failed
+    let doubtful = others.filter(|member| !member.is_learner && !serves(member));
+    doubtful
         .map(|member| if member.name.is_empty() { &member.id } else { &member.name })
         .cloned()
         .collect()

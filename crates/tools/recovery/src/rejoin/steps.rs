@@ -8,8 +8,8 @@ use quorate_advice::progress::{report_step, report_warning};
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_backup::system::waiting::Waiting;
+use quorate_client::Client;
 use quorate_cluster::membership::Membership;
 use quorate_control::edit::Reconfiguration;
 use quorate_control::state::{held_by, state_dir};
@@ -19,7 +19,7 @@ use quorate_observe::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{container_endpoints, describe};
-use super::reclaim::reclaim_replayed_space;
+use super::reclaim::Reclaim;
 use crate::access::Access;
 use crate::afterwards::{enable_at_boot, leftovers_of, list_old_keys};
 use crate::error::{RecoveryError, Result};
@@ -353,8 +353,8 @@ impl<'a> Run<'a> {
             peers.chain(&member.installation.peer_urls).cloned(),
         ));
         urls.retain(|url| url != endpoint);
-        let membership =
-            Membership::new(self.access.connect([endpoint].into_iter().chain(&urls)).await?);
+        let cluster = self.access.connect([endpoint].into_iter().chain(&urls)).await?;
+        let membership = Membership::new(cluster.clone());
         let name = member.name();
         let removed = || BackupError::Cluster { what: format!("{name} has been removed again") };
         let id = self.rejoin.added_member(self.access).await?.ok_or_else(removed)?.member_id();
@@ -365,24 +365,22 @@ impl<'a> Run<'a> {
         while !self.access.view(&member.ports(true).await.endpoint).await.has_quorum() {
             waiting.pause("it is a voter, but does not serve reads yet").await?;
         }
-        self.reclaim_space().await?;
+        self.reclaim_space(id, cluster).await?;
         Ok(format!("{name} is a voter and serves reads"))
     }
 
     /// The member has joined in any case, and [`Rejoin::afterwards`] reports an alarm that remains.
-    async fn reclaim_space(self) -> Result<()> {
+    async fn reclaim_space(self, id: MemberId, cluster: Client) -> Result<()> {
         let Rejoin { member, endpoint, quota_bytes, .. } = self.rejoin;
-        let configured = member.installation.quota_bytes.filter(|bytes| *bytes != 0);
-        // A negative quota disables the limit.
-        let configured = configured.map_or(QUOTA_DEFAULT, i64::cast_unsigned);
-        let quota = configured.max(quota_bytes.unwrap_or_default());
-        let joined = self.access.connect([member.ports(true).await.endpoint]).await?;
-        let other = self.access.connect([endpoint]).await?;
-        if let Err(error) = reclaim_replayed_space(&joined, &other, quota).await {
-            report_warning(&format!(
-                "cannot check that {} is below its quota: {error}",
-                member.name()
-            ));
+        let reclaim = Reclaim {
+            id,
+            quota: member.installation.effective_quota().max(quota_bytes.unwrap_or_default()),
+            joined: self.access.connect([member.ports(true).await.endpoint]).await?,
+            other: self.access.connect([endpoint]).await?,
+            cluster,
+        };
+        if let Err(error) = reclaim.run().await {
+            report_warning(&format!("{} may be close to its quota: {error}", member.name()));
         }
         Ok(())
     }
