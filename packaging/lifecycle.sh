@@ -56,8 +56,8 @@ make_old_package() { # name, version, any config file
             --define '_build_id_links none' /old/spec
     fi
 }
-# Replaces the tools and the agent's service with packages like those of this release. A copy of today's program stands in for the
-# agent. Before 0.4.0, each name was a file, and there was no `quorate`. 0.2.0's package also owned the settings.
+# Replaces the tools and the agent's service with packages like those of this release. Before 0.4.0, each name was a file, and a copy
+# of today's program stands in for the agent. 0.2.0's package also owned the settings.
 install_old_packages() { # version
     local agent=quorate-backup-agent name owned=
     local unit=/usr/lib/systemd/system/$agent.service settings=/etc/default/$agent
@@ -67,7 +67,7 @@ install_old_packages() { # version
         for name in $links $removed; do install -D /bin/true "$bin/$name"; done
         install /usr/bin/quorate "$bin/$agent"
     else
-        install -D /usr/bin/quorate "$bin/quorate"
+        install -D "/quorate-$1" "$bin/quorate"
         for name in $links $removed; do ln -s quorate "$bin/$name"; done
     fi
     install -D -m 0644 "$unit" "/old/$agent$unit"
@@ -87,9 +87,20 @@ install_old_packages() { # version
     fi
     [ ! -e /usr/share/man/man1/quorate.1.gz ] || fail "the old packages did not replace the new ones"
 }
+upgrade_tools() {
+    local packages=(/packages/quorate-{tools,backup-agent,as-etcd}*) before
+    before=$(process quorate-backup-agent)
+    if [ "$format" = deb ]; then dpkg -i "${packages[@]}"; else rpm -U --nodeps "${packages[@]}"; fi < /dev/null || fail "the upgrade stopped"
+    has_links
+    [ "$(process quorate-backup-agent)" != "$before" ] || fail "the old process is still running"
+    [ "$(readlink "/proc/$(process quorate-backup-agent)/exe")" = /usr/bin/quorate ] || fail "the service does not run the new program"
+    systemctl is-enabled --quiet quorate-backup-agent || fail "the upgrade disabled the service"
+}
+forget_setup() {
+    rm -rf /etc/systemd/system/quorate-backup-agent{.service.d,-renewal.path,-renewal.service} /etc/default/quorate-backup-agent.member.json
+}
 upgrades_unattended() { # from this version
-    local written=/agent-setup-$1.tar.gz before
-    local packages=(/packages/quorate-{tools,backup-agent,as-etcd}*)
+    local written=/agent-setup-$1.tar.gz
     say "checking that an unattended upgrade after $1's setup keeps the backups running"
     install_old_packages "$1"
     # That release wrote these files for `setup --yes --store file:///srv/backups --schedule '* * * * * *'`.
@@ -98,15 +109,32 @@ upgrades_unattended() { # from this version
     install -d -o quorate-backup /srv/backups
     systemctl daemon-reload
     systemctl enable --now quorate-backup-agent
-    before=$(process quorate-backup-agent)
-    if [ "$format" = deb ]; then dpkg -i "${packages[@]}"; else rpm -U --nodeps "${packages[@]}"; fi < /dev/null || fail "the upgrade stopped"
+    upgrade_tools
     tar --compare -zf "$written" -C / || fail "the upgrade changed what setup wrote"
-    has_links
-    [ "$(process quorate-backup-agent)" != "$before" ] || fail "the old process is still running"
-    [ "$(readlink "/proc/$(process quorate-backup-agent)/exe")" = /usr/bin/quorate ] || fail "the service does not run the new program"
-    systemctl is-enabled --quiet quorate-backup-agent || fail "the upgrade disabled the service"
     backs_up /srv/backups
-    rm -rf /etc/systemd/system/quorate-backup-agent{.service.d,-renewal.path,-renewal.service} /etc/default/quorate-backup-agent.member.json
+    forget_setup
+}
+# The store's policy starts from what the agent of 0.4.0 has left there.
+upgrade_keeps_policy() {
+    local store=/srv/encrypted count unencrypted
+    local public_key=age1vhjvj93qnxvn57fk966jdcdpux32f7y93jd6elk85g8jxdzmy36q9udaq2
+    say "checking that an unattended upgrade from 0.4.0 keeps the retention and the encryption"
+    install_old_packages 0.4.0
+    quorate --version | grep -F 0.4.0 > /dev/null || fail "the old package has another program"
+    quorate backup setup --yes --store "file://$store" --schedule '* * * * * *' --keep-last 10 --encrypt-to "$public_key" || fail "setup failed"
+    for _ in 1 2 3; do backs_up "$store"; done
+    upgrade_tools
+    touch /tmp/upgraded
+    for _ in $(seq 20); do backs_up "$store"; done
+    systemctl stop quorate-backup-agent
+    # The default rules keep a few more, and the last backup may have had no time to prune.
+    count=$(find "$store" -name '*.manifest.json' | wc -l)
+    ((count >= 10 && count <= 15)) || fail "--keep-last 10 has left $count backups"
+    unencrypted=$(find "$store" -name '*.manifest.json' -newer /tmp/upgraded ! -exec grep -q "$public_key" {} \; -print)
+    [ -z "$unencrypted" ] || fail "not encrypted to the key: $unencrypted"
+    install -m 0600 /dev/stdin /root/key.txt <<< AGE-SECRET-KEY-17KZ6X4JPZPAVPYX6SD2A89JA0C99RZGUUUETJKRJ33CW3U4094VS3C9UXQ
+    quorate backup verify latest --identity-file /root/key.txt || fail "the key does not open the newest backup"
+    forget_setup
 }
 
 if [ "$format" = deb ]; then
@@ -201,6 +229,7 @@ active quorate-server
 active quorate-backup-agent
 value tried yes
 
+upgrade_keeps_policy
 upgrades_unattended 0.2.0
 upgrades_unattended 0.3.0
 upgrades_unattended 0.4.0

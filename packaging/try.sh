@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Tests the packages of one format in a throwaway Debian, twice: in a chroot without /proc or systemd, as in an image build, and
 # booted in a container without a network, where packaging/lifecycle.sh exercises them.
-# Usage: try.sh deb|rpm ROOT FILE... ROOT comes from debootstrap and is not modified. `cargo xtask release --try` runs this in a
-# private mount namespace.
+# Usage: try.sh deb|rpm ROOT PREVIOUS FILE... ROOT comes from debootstrap and is not modified. PREVIOUS is the program `quorate` of
+# release 0.4.0. `cargo xtask release --try` runs this in a private mount namespace.
 set -euo pipefail
-format=$1 root=$2
-shift 2
+format=$1 root=$2 previous=$3
+shift 3
 here=$(cd "$(dirname "$0")" && pwd)
 released=$here/../testing/released/260792c
 
@@ -32,6 +32,7 @@ copy booted "$@"
 inside=$stage/booted/root
 cp "$here/lifecycle.sh" "$inside/trial"
 cp "$here/systemd-releases.txt" "$inside/"
+cp "$previous" "$inside/quorate-0.4.0"
 cp "$here/../testing/released/00a373a2/agent-setup.tar.gz" "$inside/agent-setup-0.2.0.tar.gz"
 cp "$here/../testing/released/8f28fa7b/agent-setup.tar.gz" "$inside/agent-setup-0.3.0.tar.gz"
 cp "$here/../testing/released/114fa879/agent-setup.tar.gz" "$inside/agent-setup-0.4.0.tar.gz"

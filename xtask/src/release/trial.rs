@@ -10,7 +10,7 @@ use super::elf::Arch;
 use super::tarball;
 use crate::prerequisites::{self, Prerequisite};
 use crate::reference::{self, DEBIAN_RELEASE, Version};
-use crate::{repo, stores};
+use crate::{released, repo, stores};
 
 const PREREQUISITES: [Prerequisite; 12] = [
     prerequisites::DEBOOTSTRAP,
@@ -49,7 +49,7 @@ const QEMU: Prerequisite = Prerequisite {
 };
 const KUBERNETES_TESTS: [&str; 2] = ["cluster_in_pods artifacts::", "hosts containers::"];
 
-/// Installs the linters, the container engine, etcd and an S3 server. Returns the root directory of the test system.
+/// Installs the linters, the container engine, etcd, an S3 server and the last release. Returns the root directory of the test system.
 pub fn prepare() -> Result<PathBuf> {
     if !rustix::process::geteuid().is_root() {
         bail!("--try needs root to install the packages in a test system. Run it with sudo.");
@@ -58,6 +58,7 @@ pub fn prepare() -> Result<PathBuf> {
     reference::ensure(Version::V3_7_4, false)?;
     reference::ensure(Version::V3_5_1, false)?;
     stores::run(&stores::Options::default())?;
+    released::ensure("quorate")?;
     busybox()?;
     centos_glibc()?;
     debian_root()
@@ -84,6 +85,7 @@ pub fn run(arch: Arch, files: &[PathBuf], is_dev: bool) -> Result<()> {
     {
         let mut unshare = Command::new("unshare");
         unshare.args(["--mount", "bash", "packaging/try.sh", format]).arg(&root);
+        unshare.arg(testbed::released_dir("quorate").join("quorate"));
         repo::run(unshare.args(packages).current_dir(repo::root()))?;
     }
     // The first image is the server's.
